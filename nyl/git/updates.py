@@ -1,6 +1,6 @@
 """Ref updates, push results and the ref store interface."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from enum import Enum
 from typing import Protocol
 
@@ -85,6 +85,15 @@ class RefStore(Protocol):
 
     def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
         """Fetch more history into a shallow clone. `amount` is `--deepen=<commits>` or `--unshallow`."""
+
+    def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
+        """Fetch at least the last `depth` commits of the matching refs. A full clone stays full."""
+
+    def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
+        """Fetch the `tips` patterns without history, and the `complete` patterns like `fetch`."""
+
+    def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
+        """Fetch commits by ID, with at least `depth` commits of history, and return whether that succeeded."""
 
     def fetch_object(self, oid: str) -> bool:
         """Fetch a commit by ID and return whether that succeeded."""

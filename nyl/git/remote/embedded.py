@@ -1,6 +1,6 @@
 """A ref store backed by the local repository."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 
 from nyl.git.checked_out import checked_out
@@ -54,6 +54,14 @@ class EmbeddedRemote:
         """Return the matching refs. There is no remote to fetch more history from."""
         return self.list(*patterns)
 
+    def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
+        """Return the matching refs."""
+        return self.fetch(*patterns)
+
+    def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
+        """Return the refs that match either group of patterns."""
+        return self.fetch(*tips, *complete)
+
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs."""
         prefixes = [
@@ -64,6 +72,10 @@ class EmbeddedRemote:
         refs = matching(list_refs(self._repository, *prefixes), patterns)
         head = self._repository.resolve("HEAD") if "HEAD" in patterns else None
         return {**refs, "HEAD": head} if head else refs
+
+    def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
+        """Check whether the commits exist locally."""
+        return all(map(self.fetch_object, oids))
 
     def fetch_object(self, oid: str) -> bool:
         """Check whether the commit exists locally."""

@@ -77,6 +77,10 @@ def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
 
 
 class _Mirror(Remote):
+    @property
+    def may_be_shallow(self) -> bool:
+        return True
+
     def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
         _git(self._run_fetch).fetch(*FETCH_OPTIONS, *options, "--", self._address, *refspecs, prune=True)
 
@@ -94,7 +98,7 @@ def _create(project: Repository, git_dir: Path, object_format: str, copy_from: P
             bare=True, template="", object_format=object_format, initial_branch="none"
         )
         if copy_from and (copy_from / "HEAD").exists():
-            git.fetch("--", str(copy_from), "+refs/*:refs/*", quiet=True, no_tags=True)
+            git.fetch("--", str(copy_from), "+refs/*:refs/*", quiet=True, no_tags=True, update_shallow=True)
         staging.rename(git_dir)
     finally:
         shutil.rmtree(staging, ignore_errors=True)

@@ -2,12 +2,15 @@
 
 import hashlib
 import math
+import os
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from nyl.core.diagnostics import NylError
 from nyl.core.locks import file_lock
+from nyl.core.structs import replace
 from nyl.git.process import GitResult
 from nyl.git.ref_files import list_refs, parse_refs
 from nyl.git.refs import check_url, is_local, without_credentials
@@ -20,12 +23,15 @@ from nyl.git.remote.network import (
     succeeded,
     unavailable,
 )
+from nyl.git.remote.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.repository import Repository
 from nyl.git.updates import PushResult, RefStatus, RefUpdate, always, matching
 
 _STALE_LOCK_SECONDS = 2.0
 """The age at which a ref lock is considered abandoned. A running Git process releases it almost immediately."""
 
+_MAX_COMMIT_REFS = 100
+"""Larger fetches by ID create no refs, because every ref slows down later Git commands."""
 
 FETCHED = "refs/nyl-fetched"
 """The private namespace for fetched refs. Each fetch replaces its refs."""
@@ -39,6 +45,7 @@ _FLAGS = {
     "=": RefStatus.UNCHANGED,
     "!": RefStatus.REFUSED,
 }
+_NO_SHALLOW_SUPPORT = "does not support shallow"
 _ALIAS = "nyl-remote"
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
 
@@ -76,6 +83,11 @@ class Remote:
         """The URL, without credentials."""
         return without_credentials(self._url)
 
+    @property
+    def may_be_shallow(self) -> bool:
+        """Whether fetches may omit history. A user's full clone always stays full."""
+        return self._repository.is_shallow
+
     def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
         """Push atomically if every ref has its expected value. Rejections are not retried."""
         command = ["push", "--porcelain", "--atomic", "--no-verify", "--no-signed", "--no-follow-tags"]
@@ -105,16 +117,51 @@ class Remote:
         """Fetch more history into a shallow clone. `amount` is `--deepen=<commits>` or `--unshallow`."""
         return self._fetch(patterns, (amount,))
 
+    def fetch_depth(self, depth: int, *patterns: str) -> dict[str, str]:
+        """Fetch at least the last `depth` commits of the matching refs, keeping all local history.
+
+        Unlike `deepen`, this fetches nothing for other refs.
+        """
+        return self._fetch(patterns, self._depth_options(depth))
+
+    def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
+        """Fetch the `tips` patterns without history, and the `complete` patterns like `fetch`.
+
+        Git has one depth per fetch, so a `complete` ref with several new commits takes a second round trip.
+        """
+        patterns = (*tips, *complete)
+        with self._namespace(patterns) as namespace:
+            options = self._depth_options(1) if tips and not is_boundary_locked(self._repository) else ()
+            before = boundary(self._repository)
+            refs = self._fetch_into(namespace, patterns, options)
+            wanted = matching(refs, tips).keys() - matching(refs, complete).keys()
+            cut = (boundary(self._repository) - before) & {refs[ref] for ref in refs.keys() - wanted}
+            if cut:
+                deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in cut)
+                self._repository.checked("update-ref", "--stdin", stdin=os.fsencode(deletions))
+                remove_from_boundary(self._repository, cut)
+                refs = self._fetch_into(namespace, patterns, ())
+        return matching(refs, patterns)
+
     def _fetch(self, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
+        with self._namespace(patterns) as namespace:
+            return matching(self._fetch_into(namespace, patterns, options), patterns)
+
+    def _depth_options(self, depth: int | None) -> tuple[str, ...]:
+        return (f"--depth={depth}",) if depth and self.may_be_shallow else ()
+
+    @contextmanager
+    def _namespace(self, patterns: Sequence[str]) -> Iterator[str]:
+        """Lock the patterns' private namespace, so that no concurrent fetch replaces its refs before they are read.
+
+        All fetches into a shallow repository take turns, because Git fails if the boundary is locked or changes.
+        """
         digest = self._digest(patterns)
-        namespace = f"{FETCHED}/{digest}"
         locks = self._repository.common_dir / "nyl"
         locks.mkdir(mode=0o700, exist_ok=True)
-        # A concurrent fetch of the same refs must not replace them before they are read.
-        with file_lock(locks / f"fetch-{digest}.lock"):
-            self._fetch_into(namespace, patterns, options)
-            refs = self._read_refs(namespace)
-        return matching({ref.removeprefix(f"{namespace}/"): oid for ref, oid in refs.items()}, patterns)
+        boundary_lock = file_lock(locks / "fetch-shallow.lock") if self.may_be_shallow else nullcontext()
+        with file_lock(locks / f"fetch-{digest}.lock"), boundary_lock:
+            yield f"{FETCHED}/{digest}"
 
     def kept_ref(self, pattern: str) -> str:
         """Return the local ref written by a fetch of exactly this pattern."""
@@ -127,9 +174,17 @@ class Remote:
 
     def fetch_object(self, oid: str) -> bool:
         """Fetch a commit by ID and return whether that succeeded."""
-        target = f"{FETCHED}/{self._digest(())}/commits/{oid}"
-        step = self._step(["fetch", *FETCH_OPTIONS, "--", self._address, f"+{oid}:{target}"], "fetch from")
-        return run_network_command_once(self._repository, step).code == 0
+        return self.fetch_commits([oid])
+
+    def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
+        """Fetch commits by ID in one attempt and return whether that succeeded. See `fetch_depth` for `depth`."""
+        if not oids:
+            return True
+        command = ["fetch", *FETCH_OPTIONS, *self._depth_options(depth), "--stdin", "--", self._address]
+        with self._namespace(()) as namespace, preserving_history(self._repository):
+            refspecs = [f"+{oid}:{namespace}/commits/{oid}" for oid in oids] if len(oids) <= _MAX_COMMIT_REFS else oids
+            step = replace(self._step(command, "fetch from"), stdin="\n".join(refspecs).encode())
+            return run_network_command_once(self._repository, step).code == 0
 
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs without fetching objects."""
@@ -149,16 +204,20 @@ class Remote:
             raise unavailable(self.description, result)
         return result.stdout
 
-    def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> None:
+    def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
         # With a glob, a missing ref is pruned instead of causing an error.
         globs = dict.fromkeys(pattern.rstrip("*") + "*" for pattern in patterns)
         refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
-        try:
-            self._fetch_refspecs(refspecs, options)
-        except NylError:
-            if not remove_dead_locks(self._repository, namespace):
-                raise
-            self._fetch_refspecs(refspecs, options)
+        with preserving_history(self._repository):
+            try:
+                self._fetch_refspecs(refspecs, options)
+            except NylError as error:
+                if _NO_SHALLOW_SUPPORT in error.diagnostic.message:
+                    options = ()
+                elif not remove_dead_locks(self._repository, namespace):
+                    raise
+                self._fetch_refspecs(refspecs, options)
+        return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
 
     def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
         self._run_fetch("fetch", *FETCH_OPTIONS, "--prune", *options, "--", self._address, *refspecs)

@@ -1,5 +1,6 @@
 """Reads extra refs as part of another fetch, which saves a round trip."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from nyl.git.remote.remotes import Remote
@@ -13,6 +14,8 @@ class WatchedRefs:
 
     wanted: set[str] = field(default_factory=set)
     fetched: dict[str, str | None] = field(default_factory=dict)
+    wanted_tips: set[str] = field(default_factory=set)
+    """Like `wanted`, for refs whose history is not needed."""
 
 
 class WatchingRemote(Remote):
@@ -24,8 +27,13 @@ class WatchingRemote(Remote):
 
     def fetch(self, *patterns: str) -> dict[str, str]:
         """Return the refs that match `patterns`, as `Remote.fetch` returns them."""
+        return self.fetch_tips((), patterns)
+
+    def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
+        """Return the refs that match the patterns, as `Remote.fetch_tips` returns them."""
         watched = self._watched
-        requested = (*patterns, *sorted(watched.wanted.difference(watched.fetched, patterns)))
-        refs = super().fetch(*requested)
-        watched.fetched.update({ref: refs.get(ref) for ref in requested})
-        return matching(refs, patterns)
+        all_complete = (*complete, *sorted(watched.wanted.difference(watched.fetched, complete)))
+        all_tips = (*tips, *sorted(watched.wanted_tips.difference(watched.fetched, tips, all_complete)))
+        refs = super().fetch_tips(all_tips, all_complete)
+        watched.fetched.update({ref: refs.get(ref) for ref in (*all_tips, *all_complete)})
+        return matching(refs, (*tips, *complete))

@@ -28,6 +28,9 @@ class HttpGit:
     requests: list[str] = field(default_factory=list)
     authorizations: list[list[str]] = field(default_factory=list)
     address: str = ""
+    latency: float = 0.0
+    """Seconds added once to each operation (ls-remote, fetch or push)."""
+    response_sizes: list[int] = field(default_factory=list)
 
     def url(self, repository: str) -> str:
         """The URL of a bare repository below the root."""
@@ -36,6 +39,15 @@ class HttpGit:
     def round_trips(self) -> int:
         """How many conversations began: each starts by asking for the refs."""
         return sum("/info/refs" in each for each in self.requests)
+
+    def bytes_sent(self) -> int:
+        """Return the total size of the response bodies."""
+        return sum(self.response_sizes)
+
+    def reset(self) -> None:
+        """Reset the operation and byte counts."""
+        self.requests.clear()
+        self.response_sizes.clear()
 
 
 def basic(user: str, password: str) -> str:
@@ -70,6 +82,7 @@ class _Server(ThreadingHTTPServer):
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     server: _Server
 
     def do_GET(self) -> None:
@@ -96,7 +109,7 @@ class _Handler(BaseHTTPRequestHandler):
         given = self.headers.get_all("Authorization") or []
         state.requests.append(f"{self.command} {self.path}")
         state.authorizations.append(given)
-        time.sleep(state.delay)
+        time.sleep(state.delay + (state.latency if "/info/refs" in self.path else 0.0))
         if state.authorization is not None and given != [state.authorization]:
             self._send(401, [("WWW-Authenticate", 'Basic realm="git"')], b"")
             return
@@ -111,6 +124,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._send(status, [(name, value) for name, value in fields if name != "Status"], content)
 
     def _send(self, status: int, fields: list[tuple[str, str]], content: bytes) -> None:
+        self.server.state.response_sizes.append(len(content))
         self.send_response(status)
         for name, value in fields:
             self.send_header(name, value)
