@@ -66,11 +66,12 @@ class TreeListing(Mapping[str, TreeEntry]):
             raise KeyError(path)
         return entry
 
+    def __contains__(self, path: object) -> bool:
+        return isinstance(path, str) and self._start(path) is not None
+
     def find(self, path: str) -> TreeEntry | None:
         """Return the entry of a path, or None."""
-        if not path.startswith(self._prefix):
-            return None
-        start = self._index.get(path[len(self._prefix) :].encode(errors="surrogateescape"))
+        start = self._start(path)
         return None if start is None else self._entry(start)
 
     @cached_property
@@ -99,7 +100,10 @@ class TreeListing(Mapping[str, TreeEntry]):
 
     def under(self, folder: str) -> Iterator[tuple[str, TreeEntry]]:
         """Yield the files under a directory, or all files if `folder` is empty."""
-        prefix = f"{folder}/" if folder else ""
+        return self.starting_with(f"{folder}/" if folder else "")
+
+    def starting_with(self, prefix: str) -> Iterator[tuple[str, TreeEntry]]:
+        """Yield the files whose paths have a prefix, without decoding other entries."""
         for position in range(self._find(prefix) if prefix else 0, len(self._starts)):
             path = self._path(self._starts[position])
             if not path.startswith(prefix):
@@ -115,6 +119,11 @@ class TreeListing(Mapping[str, TreeEntry]):
                 start = self._listing.rfind(b"\0", 0, position) + 1
                 yield self._path(start), self._entry(start)
                 position = self._listing.find(wanted, position + 1)
+
+    def _start(self, path: str) -> int | None:
+        if not path.startswith(self._prefix):
+            return None
+        return self._index.get(path[len(self._prefix) :].encode(errors="surrogateescape"))
 
     def _find(self, path: str) -> int:
         wanted = path.removeprefix(self._prefix).encode(errors="surrogateescape")

@@ -39,6 +39,7 @@ class SourceTree:
         self._read_blobs = read_blobs
         self._cache = cache
         self._parsed: dict[str, dict[str, Any]] = {}
+        self._resolved: dict[str, ResolvedPath] = {}
 
     def files(self, directory: str = "", *, recursive: bool = True) -> list[str]:
         """List the files, symlinks and submodules in a directory, without following symlinks."""
@@ -55,6 +56,11 @@ class SourceTree:
 
     def resolve(self, path: str) -> ResolvedPath:
         """Resolve symlinks, `.` and `..` as the operating system does in a clone."""
+        if path not in self._resolved:
+            self._resolved[path] = self._resolve(path)
+        return self._resolved[path]
+
+    def _resolve(self, path: str) -> ResolvedPath:
         pending = path.split("/")[::-1]
         parts: list[str] = []
         symlinks: list[str] = []
@@ -66,7 +72,7 @@ class SourceTree:
                 parts.pop()
             elif part not in ("", "."):
                 current = "/".join((*parts, part))
-                entry = self.entries.find(current)
+                entry = self.entries.links.get(current)
                 if entry is None or not entry.is_symlink:
                     parts.append(part)
                     continue

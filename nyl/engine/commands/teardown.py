@@ -202,7 +202,7 @@ class TeardownRun(Run):
         return {
             name: hold_unrecorded_unit(self._name, name, hold, declared)
             for name in record.ownership
-            if name not in ledger.recorded and name not in ledger.dropped
+            if ledger.desired_of(name) is None and name not in ledger.dropped
         }
 
 

@@ -175,24 +175,16 @@ class Content(Struct, frozen=True):
         return list(self._candidates(pattern)) or self._reached(pattern)
 
     def _candidates(self, pattern: str) -> Iterator[str]:
-        if self.entries.find(pattern) is not None:
+        if pattern in self.entries:
             yield pattern
-            return
-        parts = pattern.split("/") if pattern else []
-        literal = []
-        special = _WILDCARDS.union(_ESCAPE) if _WILDCARDS.intersection(pattern) else _WILDCARDS
-        for part in parts:
-            if special.intersection(part):
-                break
-            literal.append(part)
-        below = (path for path, _ in self.entries.under("/".join(literal)))
-        if len(literal) == len(parts):
-            yield from below
-            return
-        from pathspec import PathSpec
+        elif _WILDCARDS.isdisjoint(pattern):
+            yield from (path for path, _ in self.entries.under(pattern))
+        else:
+            from pathspec import PathSpec
 
-        spec = PathSpec.from_lines("gitignore", ["/" + pattern])
-        yield from (path for path in below if spec.match_file(path))
+            spec = PathSpec.from_lines("gitignore", ["/" + pattern])
+            prefix = "".join(takewhile(_WILDCARDS.union(_ESCAPE).isdisjoint, pattern))
+            yield from (path for path, _ in self.entries.starting_with(prefix) if spec.match_file(path))
 
     def _reject_links(self, glob: str, pattern: str, submodules: bool = False) -> None:
         if not self.entries.has_links:

@@ -1,6 +1,6 @@
 """Apply lifecycle transitions to a ledger, and find the units that leave the ownership set."""
 
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 
 from msgspec import Struct
 
@@ -81,8 +81,11 @@ def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     return document.lifecycle is LifecycleState.DELETING
 
 
-def citing_tombstones(unit: UnitIdentity, ledger: Ledger) -> tuple[str, ...]:
-    """Return the sorted names of the retained units whose receipts reference an incarnation."""
+def citing_tombstones(unit: UnitIdentity, ledger: Ledger, tombstones: Iterable[str] | None = None) -> tuple[str, ...]:
+    """Return the sorted names of the retained units whose receipts reference an incarnation.
+
+    Pass the names of all `tombstones` to avoid a search of the ledger.
+    """
 
     def cites(name: str) -> bool:
         observed = ledger.observed_of(name)
@@ -91,7 +94,9 @@ def citing_tombstones(unit: UnitIdentity, ledger: Ledger) -> tuple[str, ...]:
         wanted = (unit.environment, unit.name, unit.uid)
         return any((origin.environment or unit.environment, origin.unit, origin.uid) == wanted for origin in cited)
 
-    return tuple(sorted(name for name, doc in ledger.recorded.items() if is_tombstone(doc) and cites(name)))
+    if tombstones is None:
+        tombstones = (name for name, document in ledger.recorded.items() if is_tombstone(document))
+    return tuple(sorted(filter(cites, tombstones)))
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
@@ -101,7 +106,8 @@ def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, Desi
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
             found[name] = document
-    return {name: doc for name, doc in found.items() if name not in takeover.removed & ledger.dropped}
+    removed = takeover.removed & ledger.dropped
+    return {name: doc for name, doc in found.items() if name not in removed}
 
 
 def find_leaving(

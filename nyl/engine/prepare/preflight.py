@@ -127,6 +127,9 @@ class _Targets(Struct, frozen=True):
 def _check_producers(
     unit: CheckedUnit, environment: Environment, targets: _Targets, report: Callable[[NylError], None]
 ) -> None:
+    references: dict[UnitAddress, list[Reference]] = {}
+    for reference in unit.references:
+        references.setdefault(reference.producer.seen_from(environment.name), []).append(reference)
     for address in sorted({UnitAddress(need) for need in unit.needs} | unit.foreign, key=str):
         nameable = targets.nameable
         producers = nameable.others(address.environment) if address.environment else targets.own
@@ -137,8 +140,8 @@ def _check_producers(
             )
             continue
         producer = producers[address.unit]
-        for reference in unit.references:
-            if producer is not None and reference.producer.seen_from(environment.name) == address:
+        if producer is not None:
+            for reference in references.get(address, ()):
                 try:
                     check_reference(reference, unit.rendered, producer, targets.types.get(reference.pointer))
                 except NylError as error:

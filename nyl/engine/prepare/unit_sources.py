@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
@@ -41,7 +42,7 @@ class UnitSources:
                 raise needs_commit(unit.rendered)
             # A snapshot does not contain the files of submodules.
             inputs = replace(inputs, files=tuple(replace(files, submodules=False) for files in inputs.files))
-        contents = {MAIN: self.workspace.content(self.source.commit)}
+        contents = {MAIN: self._main}
         records: dict[str, SourceRecord] = {}
         for source in inputs.sources:
             url = repository_url(source, self.repositories, unit.rendered.location)
@@ -50,9 +51,13 @@ class UnitSources:
             records[source.pointer] = SourceRecord(content.commit, content.rooted(source.path), url)
         return UnitContents(unit, inputs, contents, records)
 
+    @cached_property
+    def _main(self) -> Content:
+        return self.workspace.content(self.source.commit)
+
     def _content(self, url: str | None, source: SourceField) -> Content:
         if url is None and source.revision is None:
-            return self.workspace.content(self.source.commit)
+            return self._main
         commit = self._commit(url, source)
         if url is None:
             return self.workspace.content(commit)

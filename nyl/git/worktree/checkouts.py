@@ -137,7 +137,7 @@ class CheckoutSlot:
         before, now = unpack_scan(self._scan), self._scan_tree()
         known = before.stamps
         for path in now.stamps:
-            if path not in known and path.rpartition("/")[0] in {"", *known}:
+            if path not in known and ("/" not in path or posixpath.dirname(path) in known):
                 self._remove(path)
         is_missing = False
         for path, stamp in known.items():

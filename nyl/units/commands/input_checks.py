@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from itertools import pairwise
 from typing import Any
 
@@ -29,7 +30,7 @@ def check_inputs(spec: Mapping[str, Any], source: DeclaredSource, _project: Decl
     """Return warnings only, because `spec.files` alone selects a Command's inputs. Raises NYL-SOURCE-INPUT."""
     directory, declared = _working_directory(spec.get("workingDir", "."), source), source.files
     warnings = list(_symlink_warnings(source, declared))
-    used = {_tracked(source, path) for path in _used_paths(arguments(spec["command"]), directory)}
+    used = {_tracked(source, path) for path in _command_paths(arguments(spec["command"]), directory)}
     unlisted = sorted(path for path in used - declared if path)
     if unlisted:
         warnings.append(_unlisted(source, "The command uses", unlisted))
@@ -48,8 +49,8 @@ def _working_directory(declared: str, source: DeclaredSource) -> str:
 
 
 def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Iterator[Diagnostic]:
-    tree = source.tree
-    for link in sorted(declared.intersection(tree.entries.links).difference(tree.entries.submodules)):
+    tree, links = source.tree, source.tree.entries.links
+    for link in sorted(path for path in declared if path in links and links[path].is_symlink):
         resolved, name = tree.resolve(link), _as_declared(source, link)
         if resolved.path is None:
             raise NylError(
@@ -60,6 +61,12 @@ def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Itera
         file = _tracked(source, resolved.path)
         if not declared.issuperset([file] if file else tree.files(resolved.path)):
             yield _unlisted(source, f"The symlink {name} points to", [file or resolved.path])
+
+
+@lru_cache(maxsize=1024)
+def _command_paths(argv: tuple[str, ...], directory: str) -> frozenset[str]:
+    """Cache the analysis, because many units and environments run the same command."""
+    return frozenset(_used_paths(argv, directory))
 
 
 def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
@@ -105,7 +112,10 @@ def _tracked(source: DeclaredSource, path: str) -> str | None:
 
 
 def _submodule(source: DeclaredSource, path: str) -> str | None:
-    return next((module for module in source.tree.entries.submodules if f"{path}/".startswith(f"{module}/")), None)
+    for module in source.tree.entries.submodules:
+        if f"{path}/".startswith(f"{module}/"):
+            return module
+    return None
 
 
 def _as_declared(source: DeclaredSource, path: str) -> str:
