@@ -27,6 +27,7 @@ from nyl.engine.ownership.rules import Claimant
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.recovery.ledger import Ledger
 from nyl.state.model.documents import Claims, DesiredUnit, Work
+from nyl.units.driver import Driver
 
 
 class Request(Struct, frozen=True):
@@ -53,7 +54,7 @@ class Request(Struct, frozen=True):
 
 
 class ClaimGuard:
-    """Reads nothing until a unit with claims is about to start. Safe to use from the threads that run units."""
+    """Reads state only if a unit with claims may start. Safe to use from the threads that run units."""
 
     def __init__(self, states: States, units: RecordedUnits) -> None:
         self._states = states
@@ -63,6 +64,13 @@ class ClaimGuard:
         self._unfinished: list[Claimant] = []
         self._declarations: dict[str, tuple[Claimant, ...]] = {}
         self.requests: dict[str, Request] = {}
+
+    def preload(self, drivers: Iterable[Driver], source_commit: str) -> None:
+        """Read other environments' claims now if a driver has claims, so that `request` does not wait for a fetch."""
+        if any(map(has_claims, drivers)):
+            with self._lock, suppress(NylError):  # `request` reports the error for its unit
+                self._declared(source_commit)
+                self._owners()
 
     def request(self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str) -> Request | None:
         """Check and reserves a unit's static claims. Returns None if its driver declares no claims."""
