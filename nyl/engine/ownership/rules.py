@@ -1,5 +1,6 @@
 """Decide whether a unit may use the resources that it claims."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
@@ -50,14 +51,41 @@ def shared_resource(ours: Claims | None, theirs: Claims | None) -> str | None:
     return None
 
 
+class _ClaimIndex:
+    """Finds the claimants that `shared_resource` can match, without comparing every pair."""
+
+    def __init__(self) -> None:
+        self._units: list[Claimant] = []
+        self._by_resource = defaultdict[str, set[int]](set)
+        self._by_directory = defaultdict[str, set[int]](set)
+        self._by_instance = defaultdict[str | None, set[int]](set)
+
+    def add(self, unit: Claimant) -> None:
+        position = len(self._units)
+        self._units.append(unit)
+        for resource, instance in (unit.claims or {}).items():
+            self._by_resource[resource].add(position)
+            for directory in _directories(resource):
+                self._by_directory[directory].add(position)
+            if instance:
+                self._by_instance[instance].add(position)
+
+    def candidates(self, claims: Claims) -> list[Claimant]:
+        positions: set[int] = set()
+        for resource, instance in claims.items():
+            positions.update(self._by_resource[resource], self._by_directory[resource], self._by_instance[instance])
+            positions.update(*(self._by_resource[directory] for directory in _directories(resource)))
+        return [self._units[position] for position in sorted(positions)]
+
+
 def duplicate_errors(declared: Iterable[Claimant]) -> Iterator[NylError]:
     """Yield an error for each declaration that claims a resource of an earlier one."""
-    earlier: list[Claimant] = []
+    earlier = _ClaimIndex()
     for unit in declared:
-        if error := _duplicate_error(unit, earlier):
+        if error := _duplicate_error(unit, earlier.candidates(unit.claims or {})):
             yield error
         else:
-            earlier.append(unit)
+            earlier.add(unit)
 
 
 def execution_error(unit: Claimant, wanted: Claims, owners: Iterable[Claimant]) -> NylError | None:
@@ -138,6 +166,10 @@ def established(claims: Claims | None) -> dict[str, str | None]:
 
 def _includes(resource: str, other: str) -> bool:
     return resource == other or (resource.endswith("/") and other.startswith(resource))
+
+
+def _directories(resource: str) -> list[str]:
+    return [resource[: index + 1] for index, character in enumerate(resource) if character == "/"]
 
 
 def _first_conflict(unit: Claimant, others: Iterable[Claimant]) -> tuple[Claimant, str] | None:

@@ -1,7 +1,10 @@
 """Detect units that were probably renamed without `spec.movedFrom`."""
 
 from collections.abc import Mapping, Set
+from functools import cache
 from typing import Any
+
+from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -9,12 +12,20 @@ from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.renames import LookAlike
 from nyl.engine.rules.execution_key import keyed_spec
 from nyl.project.units import RenderedUnit
-from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
+from nyl.state.model.documents import Data, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.driver import Driver
 
 _TEARDOWN_INPUTS = ("teardown", "values", "env")
 _SHARED_FIELDS = 2
 """The number of equal fields from which two specs that differ in one field count as similar."""
+
+
+class _ComparableSpec(Struct, frozen=True):
+    """A spec without the names of changed producers, and the part of it that is included in the execution key."""
+
+    full: Data
+    keyed: Data
 
 
 def find_look_alikes(units: Mapping[str, CheckedUnit], state: StateSnapshot) -> dict[str, LookAlike]:
@@ -28,8 +39,9 @@ def find_look_alikes(units: Mapping[str, CheckedUnit], state: StateSnapshot) -> 
         return {}
     new = units.keys() - {name for name, observed in state.observed.items() if observed.receipt}
     changed = new | leaving.keys()
-    ownership = state.environment_record.ownership if state.environment_record else ()
+    ownership = set(state.environment_record.ownership if state.environment_record else ())
     declared = {alias: unit.rendered for unit in units.values() for alias in (unit.name, unit.rendered.moved_from)}
+    spec_of = cache(lambda name: _comparable(units[name].rendered.spec, units[name].driver, changed))
     found = {}
     for name, document in leaving.items():
         successor = document.deletion.successor if document.deletion else None
@@ -38,7 +50,13 @@ def find_look_alikes(units: Mapping[str, CheckedUnit], state: StateSnapshot) -> 
             continue
         # After a --unit run or a hold, the successor may have run before the deletion was recorded.
         candidates = units.keys() if document.deletion is None and name not in ownership else new
-        matches = [match for other in sorted(candidates) if (match := _compare(document, units[other], changed))]
+        kind = (document.unit.api_version, document.unit.kind)
+        others = [units[other].rendered for other in sorted(candidates)]
+        others = [other for other in others if (other.api_version, other.kind) == kind]
+        if not others:
+            continue
+        old = _comparable(document.spec, units[others[0].name].driver, changed)
+        matches = [match for other in others if (match := _compare(old, spec_of(other.name), other))]
         if matches:
             found[name] = max(matches, key=lambda match: match.shares_resources)
     return found
@@ -58,15 +76,16 @@ def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)
 
 
-def _compare(document: DesiredUnit, unit: CheckedUnit, changed: Set[str]) -> LookAlike | None:
-    rendered = unit.rendered
-    if (document.unit.api_version, document.unit.kind) != (rendered.api_version, rendered.kind):
-        return None
-    old, new = _without_producers(document.spec, changed), _without_producers(rendered.spec, changed)
-    before, after = keyed_spec(unit.driver, old, ()), keyed_spec(unit.driver, new, ())
-    if before == after or _same_teardown(old, new):
+def _comparable(spec: Data, driver: Driver, changed: Set[str]) -> _ComparableSpec:
+    full = _without_producers(spec, changed)
+    return _ComparableSpec(full, keyed_spec(driver, full, ()))
+
+
+def _compare(old: _ComparableSpec, new: _ComparableSpec, rendered: RenderedUnit) -> LookAlike | None:
+    before, after = old.keyed, new.keyed
+    if before == after or _same_teardown(old.full, new.full):
         # Equal commands that read the unit's name work on separate resources.
-        return LookAlike(rendered, "NYL_UNIT" not in str(old))
+        return LookAlike(rendered, "NYL_UNIT" not in str(old.full))
     equal = [before.get(field) == after.get(field) for field in before.keys() | after.keys()]
     return LookAlike(rendered, False) if equal.count(False) == 1 and sum(equal) >= _SHARED_FIELDS else None
 
