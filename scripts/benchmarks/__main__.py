@@ -1,4 +1,4 @@
-"""Measures everything and prints one table: what was measured, against what, the ratio, and the ratio to reach."""
+"""Run the benchmarks and print each job with its baseline, ratio and goal."""
 
 import argparse
 import math
@@ -13,11 +13,13 @@ from pathlib import Path
 from scripts.benchmarks import peers
 from scripts.benchmarks.comments import commented_plan
 from scripts.benchmarks.drivers import drivers
-from scripts.benchmarks.measure import Program, Sample, median, middle
+from scripts.benchmarks.growth import growth
+from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
+from scripts.benchmarks.network import network
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.takeovers import DeadRun, takeover
 from scripts.benchmarks.trees import trees
-from scripts.benchmarks.workloads import NylWorld, Yardstick
+from scripts.benchmarks.workloads import IDEMPOTENT, NylWorld, Yardstick
 from tests.support.process.git_processes import GitRecorder
 
 ROOT = Path(__file__).parents[2]
@@ -40,27 +42,29 @@ def runs(bench: Bench) -> Iterator[Row]:
     """First runs, runs without changes, warm and cold, and their growth."""
     measured = _peers(bench) if bench.with_peers else []
     small = bench.units // 10
-    first = {units: _first_run(bench, units) for units in (small, bench.units)}
-    stick = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "floor", bench.units)
+    manual = _first_run(bench, bench.units, fields="")
+    first = {units: _first_run(bench, units, IDEMPOTENT) for units in (small, bench.units)}
+    baseline = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "floor", bench.units)
     full = _full(bench)
-    yield bench.ratio("first run", first[bench.units], "floor full", full, 8)
+    yield bench.ratio("first run, idempotent units", first[bench.units], "floor full", full, 8)
+    yield bench.ratio("first run, manual recovery", manual, "floor full", full, math.inf)
     yield bench.ratio(f"first run, growth from {small}", first[bench.units], f"{small} units", first[small], 12)
     for peer in measured:
         if peer.first:
             goal = FIRST_RUN_GOALS.get(peer.name, math.inf)
             yield bench.ratio("first run", first[bench.units], peer.name, peer.first, goal)
-    stick.program("full").once()
-    noop, plan = (median(stick.program(name), bench.rounds) for name in ("noop", "plan"))
+    baseline.program("full").once()
+    plan = median(baseline.program("plan"), bench.rounds)
     world = NylWorld.at(bench.folder / f"nyl-{bench.units}", bench.nyl)
     for command in READING:
-        taken = median(_calls(world, command), bench.rounds)
+        taken, noop = in_turns(_command(world, command), baseline.program("noop"), bench.rounds)
         yield bench.ratio(f"{command}, warm", taken, "floor noop", noop, 1.3)
         for peer in measured:
             goal = NO_CHANGE_GOALS.get(peer.name, math.inf)
             yield bench.ratio(f"{command}, warm", taken, peer.name, peer.again, goal)
         if command == "reconcile":
             tiny = NylWorld.at(bench.folder / f"nyl-{small}", bench.nyl)
-            less = median(_calls(tiny, command), bench.rounds)
+            less = median(_command(tiny, command), bench.rounds)
             yield bench.ratio(f"{command}, growth from {small}", taken, f"{small} units", less, 4)
             yield bench.count("memory, reconcile", taken.mebibytes, 120, " MiB")
     yield bench.ratio("validate", median(world.program("validate"), bench.rounds), "floor plan", plan, 3)
@@ -68,11 +72,11 @@ def runs(bench: Bench) -> Iterator[Row]:
 
 
 def _cold(bench: Bench, world: NylWorld) -> Iterator[Row]:
-    stick = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "floor", bench.units, "--distinct")
-    stick.program("full").once()
-    noop = median(stick.program("noop"), bench.rounds)
+    baseline = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "floor", bench.units, "--distinct")
+    baseline.program("full").once()
+    noop = median(baseline.program("noop"), bench.rounds)
     for command in READING:
-        taken = median(_calls(world, command), bench.rounds, world.forget_cache)
+        taken = median(_command(world, command), bench.rounds, world.forget_cache)
         yield bench.ratio(f"{command}, cold", taken, "floor noop --distinct", noop, 4)
 
 
@@ -148,14 +152,14 @@ def _peers(bench: Bench) -> list[peers.Measured]:
     return peers.measure(bench.yardsticks, programs, bench.folder / "peers", bench.units, bench.rounds)
 
 
-def _calls(world: NylWorld, command: str) -> Program:
+def _command(world: NylWorld, command: str) -> Program:
     return world.reconcile() if command == "reconcile" else world.program(command, "-e", "bench")
 
 
-def _first_run(bench: Bench, units: int) -> Sample:
+def _first_run(bench: Bench, units: int, fields: str) -> Sample:
     samples = []
     for _ in range(bench.rounds):
-        world = NylWorld.lay(bench.folder / f"nyl-{units}", bench.nyl, units)
+        world = NylWorld.lay(bench.folder / f"nyl-{units}", bench.nyl, units, fields=fields)
         samples.append(world.reconcile().once())
     return middle(samples)
 
@@ -163,8 +167,8 @@ def _first_run(bench: Bench, units: int) -> Sample:
 def _full(bench: Bench) -> Sample:
     samples = []
     for _ in range(bench.rounds):
-        stick = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "full", bench.units)
-        samples.append(stick.program("full").once())
+        baseline = Yardstick.lay(bench.yardsticks / "floor.py", bench.folder / "full", bench.units)
+        samples.append(baseline.program("full").once())
     return middle(samples)
 
 
@@ -180,7 +184,9 @@ def _print(rows: list[Row]) -> None:
     widths = [max(len(getattr(row, name)) for row in rows) for name in ("job", "value", "against")]
     for row in rows:
         cells = [row.job.ljust(widths[0]), row.value.rjust(widths[1]), row.against.ljust(widths[2])]
-        print("  ".join([*cells, f"{row.ratio:6.2f}", _goal(row)]).rstrip())
+        if row.against:
+            cells += [f"{row.ratio:6.2f}", _goal(row)]
+        print("  ".join(cells).rstrip())
 
 
 def _goal(row: Row) -> str:
@@ -192,6 +198,8 @@ def _goal(row: Row) -> str:
 BENCHMARKS = {
     "start-up": start_up,
     "runs": runs,
+    "growth": growth,
+    "network": network,
     "takeovers": takeovers,
     "repository-size": repository_size,
     "git-processes": git_processes,
@@ -204,21 +212,23 @@ BENCHMARKS = {
 
 
 def main() -> int:
-    """Runs the benchmarks that the command line asks for. Gives 1 if a goal is missed."""
+    """Run the selected benchmarks. Return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="scripts/bench", description=__doc__)
     parser.add_argument("--yardsticks", type=Path, default=Path(__file__).with_name("baselines"))
-    parser.add_argument("--only", action="append", choices=BENCHMARKS, help="measure these alone")
+    parser.add_argument("--only", action="append", choices=BENCHMARKS, help="run only this group; repeatable")
     parser.add_argument("--peers", action="store_true", help="also measure doit, dvc, snakemake and terraform")
     parser.add_argument("--units", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=5)
-    asked = parser.parse_args()
-    if not (asked.yardsticks / "floor.py").exists():
-        parser.error(f"no floor.py in {asked.yardsticks}; name its folder with --yardsticks")
+    options = parser.parse_args()
+    if not (options.yardsticks / "floor.py").exists():
+        parser.error(f"no floor.py in {options.yardsticks}; name its folder with --yardsticks")
     memory = Path("/dev/shm")
     folder = Path(tempfile.mkdtemp(prefix="nyl-bench-", dir=memory if memory.is_dir() else None))
     try:
-        bench = Bench(folder, asked.yardsticks.resolve(), _install_nyl(folder), asked.units, asked.rounds, asked.peers)
-        rows = [row for name in asked.only or BENCHMARKS for row in BENCHMARKS[name](bench)]
+        bench = Bench(
+            folder, options.yardsticks.resolve(), _install_nyl(folder), options.units, options.rounds, options.peers
+        )
+        rows = [row for name in options.only or BENCHMARKS for row in BENCHMARKS[name](bench)]
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     _print(rows)

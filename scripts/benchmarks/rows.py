@@ -1,5 +1,6 @@
-"""The lines of the table, and what they are measured with."""
+"""Result rows and benchmark settings."""
 
+import math
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,7 +25,7 @@ class Row:
 
 @dataclass(frozen=True)
 class Bench:
-    """What a benchmark works with: a folder on a tmpfs, the yardsticks, and an installed nyl."""
+    """Benchmark settings: a directory on a tmpfs, the baseline scripts and an installed nyl."""
 
     folder: Path
     yardsticks: Path
@@ -35,11 +36,13 @@ class Bench:
     """Whether other tools are measured too."""
 
     def ratio(self, job: str, sample: Sample, against: str, other: Sample, goal: float) -> Row:
-        """A row that divides two times."""
+        """Return a row with the ratio of two times."""
         value = f"{sample.seconds:.3f} s"
         return Row(job, value, f"{against} {other.seconds:.3f} s", sample.seconds / other.seconds, goal)
 
     def count(self, job: str, value: float, goal: float, unit: str = "") -> Row:
-        """A row that compares a number with the most it may be."""
+        """Return a row that compares a number with its limit. An infinite limit only shows the number."""
+        if math.isinf(goal):
+            return Row(job, f"{value:.0f}{unit}", "", 0, goal)
         ratio = value / goal if goal else 1 + value
         return Row(job, f"{value:.0f}{unit}", f"at most {goal:g}{unit}", ratio, 1)

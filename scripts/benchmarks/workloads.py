@@ -35,6 +35,9 @@ spec: {values: {replicas: 3}}
 """
 """The environment `bench`."""
 
+IDEMPOTENT = "  idempotent: true\n"
+TEARDOWN = "  teardown: {command: [/bin/true], idempotent: true}\n"
+
 
 @dataclass(frozen=True)
 class NylWorld(Checkout):
@@ -50,8 +53,13 @@ class NylWorld(Checkout):
         return cls(folder, executable, environ)
 
     @classmethod
-    def lay(cls, folder: Path, executable: Path, units: int, files: int = 0) -> "NylWorld":
-        """Writes the declarations, commits and pushes them, and initialises the state."""
+    def lay(
+        cls, folder: Path, executable: Path, units: int, files: int = 0, *, chain: int = 2, fields: str = ""
+    ) -> "NylWorld":
+        """Create and push the project, and initialize its state.
+
+        The units form dependency chains of length `chain`. `fields` is YAML to append to each unit's spec.
+        """
         shutil.rmtree(folder, ignore_errors=True)
         world = cls.at(folder, executable)
         work = folder / "work"
@@ -62,9 +70,9 @@ class NylWorld(Checkout):
         (work / "bench.yaml").write_text(ENVIRONMENT)
         for number in range(units):
             name = f"u{number:04}"
-            needs = f"u{number - 1:04}" if number % 2 else ""
+            needs = f"u{number - 1:04}" if number % chain else ""
             text = _UNIT.format(name=name, team=number % 7, needs=needs, replicas=number % 5, number=number)
-            (work / "units" / f"{name}.yaml").write_text(text)
+            (work / "units" / f"{name}.yaml").write_text(text + fields)
             (work / "inputs" / f"{name}.txt").write_text(f"input {number:09}\n")
         for number in range(files):
             place = work / "other" / str(number // 500)
@@ -88,8 +96,24 @@ class NylWorld(Checkout):
         """Declares, commits and pushes that a unit fails."""
         file = self.work / "units" / f"{unit}.yaml"
         file.write_text(file.read_text().replace("'true ", "'false "))
-        self.git("commit", "-qam", f"Fail {unit}")
+        self.push(f"Fail {unit}")
+
+    def push(self, message: str) -> None:
+        """Commit and push all changes."""
+        self.git("add", "-A")
+        self.git("commit", "-qm", message)
         self.git("push", "-q", "origin", "main")
+
+    def change_one_unit(self) -> None:
+        """Push a change to the first unit's input file."""
+        with (self.work / "inputs" / "u0000.txt").open("a") as file:
+            file.write("changed\n")
+        self.push("Change one unit")
+
+    def remove_every_unit(self) -> None:
+        """Push the removal of all units."""
+        shutil.rmtree(self.work / "units")
+        self.push("Remove every unit")
 
     def commit_to_push(self) -> None:
         """Commits a change of one unit over what is pushed, and writes what Git would tell a pre-push hook of it."""
@@ -105,13 +129,12 @@ class NylWorld(Checkout):
         """Declares, commits and pushes another value that every unit reads."""
         file = self.work / "bench.yaml"
         file.write_text(file.read_text().replace("replicas: 3", "replicas: 4"))
-        self.git("commit", "-qam", "Change every unit")
-        self.git("push", "-q", "origin", "main")
+        self.push("Change every unit")
 
-    def reconcile(self, exits: tuple[int, ...] = (0,)) -> Program:
+    def reconcile(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> Program:
         """A run, four units at a time."""
         options = ("--concurrency", "4", "--quiet-unit-output", "--progress", "plain")
-        return self.program("reconcile", "-e", "bench", *options, exits=exits)
+        return self.program("reconcile", "-e", "bench", *options, *arguments, exits=exits)
 
     def forget_cache(self) -> None:
         """Makes the next call a cold one."""

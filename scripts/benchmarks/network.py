@@ -1,0 +1,121 @@
+"""CI jobs: each starts from a new depth-1 clone of a loopback HTTP server that adds latency."""
+
+import math
+import random
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from scripts.benchmarks.measure import Program, middle
+from scripts.benchmarks.rows import Bench, Row
+from scripts.benchmarks.workloads import ENVIRONMENT, TEARDOWN, NylWorld
+from tests.support.servers.http_git import HttpGit, serve
+
+_LATENCY_SECONDS = 0.3
+_MAIN = "refs/heads/main"
+_STATE_REFS = ("refs/heads/nyl/bench/desired", "refs/heads/nyl/bench/observed")
+
+
+@dataclass(frozen=True)
+class _Job:
+    """A command with its limits on network operations and downloaded KiB."""
+
+    name: str
+    program: Program
+    operations: float = math.inf
+    kibibytes: float = math.inf
+
+
+def network(bench: Bench) -> Iterator[Row]:
+    """Compare each job's time with one `git ls-remote` of the same server, and count its operations and bytes."""
+    for scenario in (_changes, _many_environments, _long_state_history, _long_source_history, _many_protected_refs):
+        world = NylWorld.lay(bench.folder / "network", bench.nyl, 10, chain=10, fields=TEARDOWN)
+        with serve(world.folder, world.environ) as server:
+            world.git("remote", "set-url", "origin", server.url("remote.git"))
+            for job in scenario(world):
+                yield from _measure(bench, world, server, job)
+
+
+def _changes(world: NylWorld) -> Iterator[_Job]:
+    world.reconcile().once()
+    yield _Job("reconcile without changes", world.reconcile(), operations=3)
+    world.change_one_unit()
+    yield _Job("one changed unit", world.reconcile(), operations=6)
+    world.change_every_unit()
+    yield _Job("chain of 10 changed units", world.reconcile(), operations=16)
+
+
+def _many_environments(world: NylWorld) -> Iterator[_Job]:
+    names = [f"env{number}" for number in range(19)]
+    for name in names:
+        (world.work / f"{name}.yaml").write_text(ENVIRONMENT.replace("bench", name))
+    world.git("rm", "-q", "units/u000[1-9].yaml")
+    world.push("Add environments")
+    for name in names:
+        world.program("state", "init", "-e", name).once()
+    options = [word for name in names for word in ("-e", name)]
+    world.reconcile(*options).once()
+    yield _Job("plan, 20 environments", world.program("plan", "-e", "bench", *options), operations=3)
+    yield _Job("reconcile without changes, 20 environments", world.reconcile(*options), operations=42)
+
+
+def _long_state_history(world: NylWorld) -> Iterator[_Job]:
+    for ref in _STATE_REFS:
+        _add_commits(world, ref, [ref] * 5000)
+    world.reconcile().once()
+    yield _Job("plan, 5,000 state commits", world.program("plan", "-e", "bench"), kibibytes=100)
+
+
+def _long_source_history(world: NylWorld) -> Iterator[_Job]:
+    _add_commits(world, _MAIN, [_MAIN] * 20_000)
+    world.git("pull", "-q", "--ff-only", "origin", "main")
+    world.reconcile().once()
+    world.git("rm", "-q", "units/u0009.yaml")
+    world.push("Remove a unit")
+    yield _Job("teardown, 20,000 source commits", world.reconcile("--allow-teardown"), kibibytes=100)
+
+
+def _many_protected_refs(world: NylWorld) -> Iterator[_Job]:
+    protected = f"spec: {{protectedRefs: ['refs/tags/*', {_MAIN}], "
+    (world.work / "bench.yaml").write_text(ENVIRONMENT.replace("spec: {", protected))
+    world.push("Protect tags")
+    world.reconcile().once()
+    _add_commits(world, _MAIN, [f"refs/tags/v{number}" for number in range(20_000)])
+    yield _Job("plan, 20,000 protected refs", world.program("plan", "-e", "bench"), operations=3)
+
+
+def _add_commits(world: NylWorld, parent: str, refs: Sequence[str]) -> None:
+    """Add a sequence of commits to the remote, one per entry of `refs`. Random messages give them a realistic size."""
+    generator, commits = random.Random(parent), []
+    for mark, ref in enumerate(refs, 1):
+        message, base = generator.randbytes(400).hex(), f":{mark - 1}" if mark > 1 else f"{parent}^0"
+        commits.append(
+            f"commit {ref}\nmark :{mark}\ncommitter Benchmark <bench@example.com> now\n"
+            f"data {len(message)}\n{message}\nfrom {base}\n"
+        )
+    command = ("git", "fast-import", "--quiet", "--date-format=now")
+    subprocess.run(
+        command, input="".join(commits).encode(), cwd=world.folder / "remote.git", env=world.environ, check=True
+    )
+    world.git("-C", "../remote.git", "pack-refs", "--all")
+
+
+def _measure(bench: Bench, world: NylWorld, server: HttpGit, job: _Job) -> Iterator[Row]:
+    """Run a job from new clones, restoring the remote after each round."""
+    remote, backup, clone = (world.folder / name for name in ("remote.git", "backup.git", "clone"))
+    samples, baselines = [], []
+    for _ in range(bench.rounds):
+        shutil.copytree(remote, backup)
+        world.git("clone", "-q", "--depth=1", server.url("remote.git"), str(clone))
+        server.latency = _LATENCY_SECONDS
+        baselines.append(Program(("git", "ls-remote", "origin"), clone, world.environ).once())
+        server.reset()
+        samples.append(replace(job.program, cwd=clone).once())
+        server.latency = 0
+        shutil.rmtree(clone)
+        shutil.rmtree(remote)
+        backup.rename(remote)
+    yield bench.ratio(f"CI {job.name}", middle(samples), "git ls-remote", middle(baselines), math.inf)
+    yield bench.count(f"CI {job.name}, operations", server.round_trips(), job.operations)
+    yield bench.count(f"CI {job.name}, download", server.bytes_sent() / 1024, job.kibibytes, " KiB")
