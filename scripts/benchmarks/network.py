@@ -77,12 +77,13 @@ def _long_source_history(world: NylWorld) -> Iterator[_Job]:
 
 
 def _many_protected_refs(world: NylWorld) -> Iterator[_Job]:
-    protected = f"spec: {{protectedRefs: ['refs/tags/*', {_MAIN}], "
+    protected = "spec: {protectedRefs: ['refs/tags/*'], "
     (world.work / "bench.yaml").write_text(ENVIRONMENT.replace("spec: {", protected))
     world.push("Protect tags")
+    world.git("push", "-q", "origin", "main:refs/tags/deployed")
     world.reconcile().once()
     _add_commits(world, _MAIN, [f"refs/tags/v{number}" for number in range(20_000)])
-    yield _Job("plan, 20,000 protected refs", world.program("plan", "-e", "bench"), operations=3)
+    yield _Job("plan, 20,000 protected refs", world.program("plan", "-e", "bench"))
 
 
 def _add_commits(world: NylWorld, parent: str, refs: Sequence[str]) -> None:
