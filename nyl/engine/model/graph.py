@@ -9,13 +9,16 @@ def dependency_order(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
 
     Raises graphlib.CycleError for a cycle; see `cycle_of`.
     """
+    return tuple(name for level in dependency_levels(dependencies) for name in level)
+
+
+def dependency_levels(dependencies: Mapping[str, Set[str]]) -> Iterator[list[str]]:
+    """Yield sorted groups of names that depend only on earlier groups."""
     sorter = _build_sorter(dependencies)
-    order: list[str] = []
     while sorter.is_active():
         level = sorted(sorter.get_ready())
-        order.extend(level)
         sorter.done(*level)
-    return tuple(order)
+        yield level
 
 
 def cycle_of(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
