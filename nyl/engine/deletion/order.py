@@ -10,7 +10,7 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.context.states import States
-from nyl.engine.model.graph import dependents_of
+from nyl.engine.model.graph import cycle_of, dependents_of
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Provenance
 from nyl.state.model.renames import environment_names
@@ -46,15 +46,47 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
 
 def teardown_order(needs: Needs) -> tuple[str, ...]:
     """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
-    remaining = {name: set(producers) for name, producers in needs.items()}
-    consumers = {name: set(users) for name, users in dependents_of(remaining).items()}
-    order: list[str] = []
+    consumers = dependents_of(needs)
+    remaining, order = set(needs), list[str]()
+    candidates = set(needs)
     while remaining:
-        free = sorted(name for name in remaining if not consumers[name] & remaining.keys()) or [min(remaining)]
+        free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]
         order += free
+        remaining.difference_update(free)
+        candidates = {need for name in free for need in needs[name]}
         for name in free:
-            del remaining[name]
+            for need in needs[name]:
+                consumers[need].remove(name)
     return tuple(order)
+
+
+class LeavingGraph:
+    """Tracks which leaving units wait for which while their deletions complete."""
+
+    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
+        self.leaving = set(leaving)
+        self.consumers = dependents_of(needs)
+        self._cyclic_needs = needs if cycle_of(needs) else {}
+        self._awaited: dict[str, set[str]] = {}
+        self._waiters: dict[str, set[str]] = {}
+
+    def wait(self, unit: str) -> frozenset[str]:
+        """Record and return the leaving units that `unit` waits for."""
+        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
+        self._awaited[unit] = set(consumers)
+        for consumer in consumers:
+            self._waiters.setdefault(consumer, set()).add(unit)
+        return consumers
+
+    def complete(self, unit: str, *, removed: bool) -> list[str]:
+        """Record that a unit was removed or retained, and return the units that waited only for it."""
+        self.leaving.discard(unit)
+        if removed:
+            self.consumers[unit] = set()
+        waiters = sorted(self._waiters.pop(unit, ()))
+        for waiter in waiters:
+            self._awaited[waiter].discard(unit)
+        return [waiter for waiter in waiters if not self._awaited[waiter]]
 
 
 def references_to(

@@ -16,15 +16,22 @@ from nyl.engine.deletion.decision import (
     TeardownStatus,
     block_for_dependents,
     decide_teardown,
+    queued_deletions,
 )
-from nyl.engine.deletion.order import ForeignDependents, recorded_needs, teardown_order, waits_for
-from nyl.engine.deletion.ownership import Settlement, citing_tombstones, is_outside, settle_units, undo_settlement
+from nyl.engine.deletion.order import ForeignDependents, LeavingGraph, recorded_needs, teardown_order
+from nyl.engine.deletion.ownership import (
+    Settlement,
+    citing_tombstones,
+    is_outside,
+    is_tombstone,
+    settle_units,
+    undo_settlement,
+)
 from nyl.engine.deletion.records import TeardownRecord, remaining_resources, teardown_checkpoint
 from nyl.engine.deletion.verdicts import Deletions
-from nyl.engine.execution.agenda import Ended, RunOutcome, Started
+from nyl.engine.execution.agenda import Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.inspections import ReadRecorded
 from nyl.engine.execution.records import RunFacts
-from nyl.engine.model.graph import dependents_of
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.ownership.guard import ClaimGuard
 from nyl.engine.prepare.preflight import CheckedUnit
@@ -38,7 +45,7 @@ from nyl.engine.rules.review import AllowedChange, Review, allowed_change, revie
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
-from nyl.units.driver import ReceiptFacts, TeardownOrder
+from nyl.units.driver import ReceiptFacts, RecoveryPolicy, TeardownOrder
 from nyl.units.outcomes import Removed, TeardownOutcome
 
 if TYPE_CHECKING:
@@ -117,6 +124,8 @@ class Teardowns:
     only: frozenset[str] | None = None
     record: TeardownRecord = field(default_factory=TeardownRecord)
     _read: dict[str, RecordedUnit | NylError] = field(default_factory=dict)
+    _claimed: set[str] = field(default_factory=set)
+    _graph: LeavingGraph = field(default_factory=lambda: LeavingGraph({}, set()))
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
@@ -129,8 +138,29 @@ class Teardowns:
         if unapproved and self.work.permissions.stops_at_waits:
             return []
         names = [name for name in self._standing(TeardownStatus.READY) if name not in ended]
-        self._read_units([name for name in names if name not in self._read])
-        return [name for name in names if isinstance(self._read[name], RecordedUnit) and self._check_dependents(name)]
+        if names:
+            self._preload([*names, *sorted(queued_deletions(self.record.decisions))])
+        return [name for name in names if self._may_start(name)]
+
+    def advance(self, name: str) -> Unblocked:
+        """Decide on a unit and, once its deletion is complete, on the producers that waited only for it."""
+        unblocked = Unblocked()
+        if name not in self.ledger.dropped and not self._decide_unit(name, {}):
+            self._offer(name, unblocked)
+            return unblocked
+        for producer in self._graph.complete(name, removed=name in self.ledger.dropped):
+            if self.only is not None and producer not in self.only:
+                continue
+            if self.record.effects[producer] is LeavingEffect.TEARDOWN:
+                self._decide_unit(producer, {})
+                self._offer(producer, unblocked)
+            else:  # retain or release it only after the push, which may bring a hold
+                unblocked.deferred[producer] = lambda: None
+        return unblocked
+
+    def converges(self, name: str) -> bool:
+        """Return whether a teardown's recovery policy is `converge`."""
+        return self.work.kinds.teardown_recovery(self.record.documents[name]) is RecoveryPolicy.CONVERGE
 
     def decide(self) -> Mapping[str, TeardownDecision]:
         """Decide on every leaving unit, consumers first."""
@@ -139,30 +169,10 @@ class Teardowns:
             return self.record.decisions
         recorded = self.ledger.recorded
         needs = recorded_needs(recorded, {name: observed for name in recorded if (observed := self._observed(name))})
-        consumers_of = dependents_of(needs)
+        self._graph = LeavingGraph(needs, outside)
         for name in teardown_order(needs):
-            document = recorded[name]
-            if name not in outside:
-                continue
-            consumers = waits_for(name, needs, consumers_of, outside)
-            if self.only is not None and name not in self.only:
-                self._note_wait(name, consumers, waiting)
-                continue
-            facts = self._facts(name, document, consumers, waiting)
-            decision = self.record.errors.get(name) or self._decide(facts)
-            if isinstance(decision, NylError):
-                self.record.errors[name] = decision
-                decision = TeardownDecision(TeardownStatus.BROKEN, decision.diagnostic.message)
-            previous = self.record.decisions.get(name)
-            refused = previous is not None and previous.standing is TeardownStatus.HAS_DEPENDENTS
-            if not (refused and decision.standing in READY_OR_UNAPPROVED):
-                self.record.decisions[name] = decision
-            self.record.documents[name] = document
-            self.record.effects[name] = self.work.kinds.leaving_effect(document)
-            if decision.standing is TeardownStatus.WAITING or self._is_waiting(name):
-                self._note_wait(name, consumers, waiting)
-            if self._settle(name, document, decision):
-                outside.discard(name)
+            if name in outside and self._decide_unit(name, waiting):
+                self._graph.leaving.remove(name)
         return self.record.decisions
 
     def preview(self) -> None:
@@ -209,6 +219,35 @@ class Teardowns:
 
     def renew(self, names: Iterable[str]) -> None:
         """Do nothing, because `ready` always decides again."""
+
+    def _decide_unit(self, name: str, waiting: dict[str, frozenset[str]]) -> bool:
+        """Decide on a leaving unit, and return whether that completes its deletion."""
+        document, consumers = self.ledger.desired_of(name), self._graph.wait(name)
+        assert document is not None
+        if self.only is not None and name not in self.only:
+            self._note_wait(name, consumers, waiting)
+            return False
+        decision = self.record.errors.get(name) or self._decide(self._facts(name, document, consumers, waiting))
+        if isinstance(decision, NylError):
+            self.record.errors[name] = decision
+            decision = TeardownDecision(TeardownStatus.BROKEN, decision.diagnostic.message)
+        previous = self.record.decisions.get(name)
+        refused = previous is not None and previous.standing is TeardownStatus.HAS_DEPENDENTS
+        if not (refused and decision.standing in READY_OR_UNAPPROVED):
+            self.record.decisions[name] = decision
+        self.record.documents[name] = document
+        self.record.effects[name] = self.work.kinds.leaving_effect(document)
+        if decision.standing is TeardownStatus.WAITING or self._is_waiting(name):
+            self._note_wait(name, consumers, waiting)
+        return self._settle(name, document, decision)
+
+    def _offer(self, name: str, unblocked: Unblocked) -> None:
+        """Add a teardown that may start. One whose files are not loaded is left to `ready`."""
+        standing = self.record.decisions[name].standing
+        if standing is TeardownStatus.READY and name in self._read and self._may_start(name):
+            unblocked.ready.append(name)
+        elif standing is TeardownStatus.UNAPPROVED and self._check_dependents(name):
+            unblocked.stops = self.work.permissions.stops_at_waits
 
     def _standing(self, standing: TeardownStatus) -> list[str]:
         """Return the remaining units that have a status, consumers first."""
@@ -284,18 +323,32 @@ class Teardowns:
             return True
         return False
 
-    def _read_units(self, names: Sequence[str]) -> None:
-        if not names:
-            return
+    def _preload(self, names: Sequence[str]) -> None:
+        """Fetch the files and states that teardowns need, so that no fetch delays a result later."""
         assert self.work.read is not None
-        self._read.update(self.work.read([self.record.documents[name] for name in names]))
-        for name in names:
-            unit = self._read[name]
-            if isinstance(unit, RecordedUnit):
-                unit = self._read[name] = self._claim_error(unit.document) or unit
-            if isinstance(unit, NylError):
-                self.record.errors[name] = self._with_source_fix(name, unit)
-                self.record.decisions[name] = TeardownDecision(TeardownStatus.BROKEN, unit.diagnostic.message)
+        documents = [
+            self.record.documents[name]
+            for name in names
+            if name not in self._read and self.record.effects[name] is LeavingEffect.TEARDOWN
+        ]
+        self._read.update(self.work.read(documents))
+        if unstarted := next((document for document in documents if not is_in_progress(document)), None):
+            self.work.foreign(unstarted.unit.name)
+        if self.work.claims:
+            drivers = (recorded.unit.driver for recorded in self._read.values() if isinstance(recorded, RecordedUnit))
+            self.work.claims.preload(drivers, self.work.facts.source_commit)
+
+    def _may_start(self, name: str) -> bool:
+        """Check a ready teardown's files, claims and dependents, and record what prevents it."""
+        unit = self._read[name]
+        if isinstance(unit, RecordedUnit) and name not in self._claimed:
+            self._claimed.add(name)
+            unit = self._claim_error(unit.document) or unit
+        if isinstance(unit, NylError):
+            self.record.errors[name] = self._with_source_fix(name, unit)
+            self.record.decisions[name] = TeardownDecision(TeardownStatus.BROKEN, unit.diagnostic.message)
+            return False
+        return self._check_dependents(name)
 
     def _claim_error(self, document: DesiredUnit) -> NylError | None:
         claims = self.work.claims
@@ -317,7 +370,9 @@ class Teardowns:
         document = self.record.documents[name]
         if is_in_progress(document):
             return True
-        users = (*citing_tombstones(document.unit, self.ledger), *self.work.foreign(name))
+        consumers = map(self.ledger.desired_of, self._graph.consumers[name])
+        tombstones = [consumer.unit.name for consumer in consumers if consumer and is_tombstone(consumer)]
+        users = (*citing_tombstones(document.unit, self.ledger, tombstones), *self.work.foreign(name))
         if not users:
             return True
         if self.work.permissions.allow_dependents:

@@ -110,6 +110,17 @@ class RunOutcome:
     """Results that have not been pushed."""
 
 
+@dataclass
+class Unblocked:
+    """The units that no longer wait for another unit."""
+
+    ready: list[str] = field(default_factory=list)
+    deferred: dict[str, Callable[[], None]] = field(default_factory=dict)
+    """Units to decide on after the next push, each with an evaluation to run in a slot first."""
+    stops: bool = False
+    """Whether no more units may start, because one awaits approval under --fail-fast."""
+
+
 class Agenda(Protocol):
     """A source of work for the scheduler. Used only from the run's thread."""
 
@@ -121,7 +132,16 @@ class Agenda(Protocol):
         """Return the total number of units, for progress output."""
 
     def ready(self, ended: Collection[str]) -> list[str]:
-        """Return the units that may start now, in order, excluding `ended`."""
+        """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
+
+    def advance(self, name: str) -> Unblocked:
+        """Decide on a unit that finished, was held or was evaluated, and on the units that waited only for it.
+
+        Results may still be unpushed, so slow work must be deferred.
+        """
+
+    def converges(self, name: str) -> bool:
+        """Return whether a ready unit is safe to run again after a crash."""
 
     def begin(self, name: str) -> Started:
         """Return a unit's start record and the function to call after the record is pushed."""
@@ -130,4 +150,4 @@ class Agenda(Protocol):
         """Return the checkpoint for a finished unit."""
 
     def renew(self, names: Iterable[str]) -> None:
-        """Update decisions after units finished or were held."""
+        """Update all decisions that finished or held units affect. Called while none is running."""

@@ -6,7 +6,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import Ended, RunOutcome, Started
+from nyl.engine.execution.agenda import Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.records import (
     RunFacts,
     approval_of,
@@ -15,13 +15,15 @@ from nyl.engine.execution.records import (
     receipt_checkpoint,
 )
 from nyl.engine.ownership.guard import ClaimGuard
+from nyl.engine.prepare.driver_calls import recovery_policy
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.resolver import Resolver
+from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.review import AllowedChange, allowed_change
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, Work
-from nyl.units.driver import ReceiptFacts
+from nyl.units.driver import ReceiptFacts, RecoveryPolicy
 from nyl.units.outcomes import Failed, Outcome, Succeeded, Uncertain
 
 
@@ -59,7 +61,31 @@ class Executions(Struct, frozen=True):
         """Return the units that may run now, sorted by name."""
         if self.stops_at_waits and self.resolver.awaiting(self.only):
             return []
-        return [name for name in self.resolver.ready(self.only) if name not in ended]
+        names = [name for name in self.resolver.ready(self.only) if name not in ended]
+        if names and self.claims:
+            resolutions = self.resolver.resolutions
+            pending = {name for name, resolution in resolutions.items() if not resolution.decision.readable}
+            pending &= self.only or pending
+            self.claims.preload((self.units[name].driver for name in pending), self.facts.source_commit)
+        return names
+
+    def advance(self, name: str) -> Unblocked:
+        """Resolve a unit and the consumers that waited only for it."""
+        decisions, evaluations = self.resolver.advance(name)
+        unblocked = Unblocked(deferred=evaluations)
+        for unit, decision in decisions.items():
+            if decision.inspecting or (self.only is not None and unit not in self.only):
+                continue
+            if decision.standing is DecisionStatus.READY:
+                unblocked.ready.append(unit)
+            elif decision.standing is DecisionStatus.AWAITING_APPROVAL:
+                unblocked.stops = self.stops_at_waits
+        return unblocked
+
+    def converges(self, name: str) -> bool:
+        """Return whether a ready unit's recovery policy is `converge`."""
+        spec = self.resolver.resolutions[name].resolved_spec
+        return spec is not None and recovery_policy(self.units[name], spec) is RecoveryPolicy.CONVERGE
 
     def begin(self, name: str) -> Started:
         """Build a unit's desired document and reserve its claims."""

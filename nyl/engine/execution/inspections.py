@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started
+from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.records import RunFacts, receipt_checkpoint
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.prepare.recorded_units import RecordedUnit
@@ -57,6 +57,14 @@ class Inspections:
         if unread:
             self._read |= self.read(unread)
         return [name for name, document in documents.items() if document is not None]
+
+    def advance(self, name: str) -> Unblocked:
+        """Leave further inspections to `ready`, which may have to fetch their files."""
+        return Unblocked()
+
+    def converges(self, name: str) -> bool:
+        """Return True, because an inspection has no effects."""
+        return True
 
     def begin(self, name: str) -> Started:
         """Start from the recorded document, so that a crash leaves the same execution uncertain."""

@@ -1,13 +1,15 @@
-"""The wave loop: start ready units, checkpoint their results and resolve again, until no unit is ready.
+"""Start each unit as soon as its producers have finished and a slot is free.
 
-A unit starts only after its start record is pushed. Results that arrive during a push share the next one.
+A result shares one push with the start records that it unblocks, and those units start only after that push succeeds.
+Results that arrive during a push share the next one. Slow evaluations run in slots, so they never delay a push.
 """
 
+import heapq
 import math
 import queue
-from collections import deque
-from collections.abc import Collection, Mapping, Sequence, Sized
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -23,7 +25,7 @@ from nyl.engine.model.events import Listener, UnitEnded, UnitStarted, WaveStarte
 from nyl.engine.rules.review import LimitExceeded
 from nyl.state.leasing.session import Session
 from nyl.state.model.changes import Batch
-from nyl.state.model.documents import DesiredUnit, Hold, ObservedUnit
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.units.outcomes import AwaitingApproval, Failed, Uncertain, Unknown, Waiting
 
 if TYPE_CHECKING:
@@ -31,6 +33,13 @@ if TYPE_CHECKING:
 
 
 _CANCEL_POLL_SECONDS = 0.2
+
+
+class Evaluated(Struct, frozen=True):
+    """The end of a deferred evaluation."""
+
+    unit: str
+    error: Exception | None = None
 
 
 class Dispatcher:
@@ -43,7 +52,10 @@ class Dispatcher:
 
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
         self._futures: dict[str, Future[None]] = {}
-        self._ended: queue.SimpleQueue[Ended] = queue.SimpleQueue()
+        self._ended: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
+        self._slots = slots
+        self._timeouts: dict[str, timedelta] = {}
+        self._began: dict[str, Instant] = {}
 
     def __enter__(self) -> "Dispatcher":
         return self
@@ -58,7 +70,24 @@ class Dispatcher:
 
     def start(self, started: Started) -> None:
         """Queue a unit for the next free slot."""
+        self._timeouts[started.unit.name] = started.unit.rendered.timeout
         self._futures[started.unit.name] = self._pool.submit(self._work, started)
+
+    def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
+        """Run a deferred evaluation in a free slot. `timeout` only counts toward `due`."""
+        self._timeouts[name] = timeout
+        self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
+
+    def due(self, starting: Collection[timedelta]) -> Instant | None:
+        """Return when the pending work and new work with the `starting` timeouts must end, or None without any."""
+        began = dict(self._began)
+        ends = [at + self._timeouts[name] for name, at in began.items()]
+        queued = [*starting, *(self._timeouts[name] for name in self._futures if name not in began)]
+        if queued:
+            now, turns = self._clock.now(), math.ceil(len(queued) / self._slots)
+            free_at = now if len(began) + len(queued) <= self._slots else max([now, *ends])
+            ends.append(free_at + max(queued) * turns)
+        return max(ends, default=None)
 
     def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
         """Cancel and return the queued units, or those in `names`. They have had no effect."""
@@ -70,13 +99,13 @@ class Dispatcher:
 
     def ended(
         self, cancellation: CancellationToken, *, wait: bool, linger: float, patience: float = math.inf
-    ) -> list[Ended]:
-        """Return the units that have finished.
+    ) -> list[Ended | Evaluated]:
+        """Return the units and evaluations that have finished.
 
         With `wait`, block up to `patience` seconds for the first result, unless no unit is running or the run is
         cancelled. Then wait up to `linger` seconds for more results, so that they share a push.
         """
-        results: list[Ended] = []
+        results: list[Ended | Evaluated] = []
         cancelled_before = cancellation.cancelled
         while wait and self._futures and not results and patience > 0 and cancellation.cancelled == cancelled_before:
             self._collect(results, _CANCEL_POLL_SECONDS)
@@ -88,15 +117,25 @@ class Dispatcher:
             self._collect(results, 0)
         return results
 
-    def _collect(self, results: list[Ended], seconds: float) -> None:
+    def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
         with suppress(queue.Empty):
             ended = self._ended.get(timeout=seconds)
-            del self._futures[ended.unit]
+            del self._futures[ended.unit], self._began[ended.unit]
             results.append(ended)
+
+    def _evaluate(self, name: str, evaluation: Callable[[], None]) -> None:
+        self._began[name] = self._clock.now()
+        try:
+            evaluation()
+        except Exception as error:
+            self._ended.put(Evaluated(name, error))
+        else:
+            self._ended.put(Evaluated(name))
 
     def _work(self, started: Started) -> None:
         self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason))
         began_at, tick = self._clock.now(), self._clock.monotonic()
+        self._began[started.unit.name] = began_at
         outcome: AnyOutcome
         faults.point(f"before work on {started.unit.name}")
         try:
@@ -122,7 +161,7 @@ class Lookahead:
     """Decides how many start records to push before slots are free.
 
     If units are faster than a push, one record per slot leaves the slots idle. But after a crash, queued units cannot
-    be distinguished from running ones, so the window is small and opens only for waves of many short units. Holds are
+    be distinguished from running ones, so the window is small and only for many short units that converge. Holds are
     read with each push, so queued units are withdrawn after `WITHDRAW_AFTER_SECONDS` seconds without one.
     """
 
@@ -152,9 +191,21 @@ class Lookahead:
             self.window = max(self._slots, self.window // 2)
 
 
-class _Dispatch(Struct, frozen=True):
+@dataclass
+class _Dispatch:
+    """The units of one agenda that wait for a slot, ordered by how many units had to run before them, then by name."""
+
     agenda: Agenda
     dispatcher: Dispatcher
+    waiting: list[tuple[int, str]] = field(default_factory=list)
+    depths: dict[str, int] = field(default_factory=dict)
+    evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
+    stopped: bool = False
+
+    def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
+        """Add units to the queue. A unit that returns to it keeps its position."""
+        for name in names:
+            heapq.heappush(self.waiting, (self.depths.setdefault(name, depth), name))
 
 
 class Scheduler:
@@ -171,27 +222,39 @@ class Scheduler:
         concurrency: int,
         grace: timedelta,
         fail_fast: bool = False,
+        resolution_timeout: timedelta = timedelta(minutes=30),
     ) -> None:
         self.facts = facts
         self._session = session
         self._concurrency = concurrency
         self._grace = grace
+        self._resolution_timeout = resolution_timeout
         self._fail_fast = fail_fast
         self._clock = clock
         self._listener = listener
         self._cancellation = cancellation
         self._lookahead = Lookahead(concurrency)
         self._withdrawn: set[str] = set()
+        self._must_push = False
         self._before: dict[str, DesiredUnit | None] = {}
         self.outcome = RunOutcome()
 
     def run(self, agenda: Agenda) -> RunOutcome:
-        """Run waves until no unit is ready or the run stops."""
-        if self._stopping or not agenda.ready(self.outcome.ended):
-            return self.outcome
-        with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
-            while not self._stopping and (wave := agenda.ready(self.outcome.ended)):
-                self._run_wave(wave, _Dispatch(agenda, dispatcher))
+        """Run units until none is ready or the run stops."""
+        ended = self.outcome.ended
+        while not self._stopping and (ready := agenda.ready(ended)):
+            self._listener(WaveStarted(self.facts.environment, len(ready), len(ended), agenda.total(ended)))
+            with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
+                dispatch = _Dispatch(agenda, dispatcher)
+                dispatch.enqueue(ready)
+                try:
+                    self._drain(dispatch)
+                except Exception:  # record the results of the running units first
+                    self._stop(dispatch)
+                    self._drain(dispatch)
+                    raise
+            if not self.outcome.unrecorded:
+                agenda.renew([*dispatch.depths, *agenda.ledger.holds])
         return self.outcome
 
     @property
@@ -201,47 +264,86 @@ class Scheduler:
             outcome.cancelled or outcome.expired or outcome.stopped_by is not None or outcome.interruption is not None
         )
 
-    def _run_wave(self, wave: Sequence[str], dispatch: _Dispatch) -> None:
-        done, dispatcher = self.outcome.ended, dispatch.dispatcher
-        self._listener(WaveStarted(self.facts.environment, len(wave), len(done), dispatch.agenda.total(done)))
-        waiting = deque(wave)
-        while (waiting and not self._stopping) or dispatcher.pending or self._withdrawn:
-            wait = not self._capacity(waiting, dispatcher)
-            patience = WITHDRAW_AFTER_SECONDS if dispatcher.pending > self._concurrency else math.inf
-            ended = dispatcher.ended(self._cancellation, wait=wait, linger=self._lookahead.linger, patience=patience)
-            self._record_results(ended, dispatch.agenda)
-            self.outcome.expired = self.outcome.expired or self._clock.now() > self._session.lease.deadline
-            if self._stopping:
-                self._withdraw(dispatch)
-            elif wait and not ended and patience < math.inf:
-                self._lookahead.close()
-                waiting.extendleft(sorted(self._withdraw(dispatch), key=wave.index, reverse=True))
-            self._lookahead.observe(dispatcher.pending, len(waiting))
-            starting = [waiting.popleft() for _ in range(self._capacity(waiting, dispatcher))]
-            self._push_and_start(starting, dispatch)
-        dispatch.agenda.renew(name for name in wave if name in self.outcome.ended)
+    def _drain(self, dispatch: _Dispatch) -> None:
+        """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
+        while dispatch.waiting or dispatch.dispatcher.pending or self._must_push:
+            finished = self._collect(dispatch)
+            self._check_stop(dispatch)
+            for name in finished:
+                self._advance(name, dispatch)
+            self._lookahead.observe(dispatch.dispatcher.pending, len(dispatch.waiting))
+            names: list[str] = []
+            while self._has_room(dispatch, len(names)):
+                names.append(heapq.heappop(dispatch.waiting)[1])
+            self._push_and_start(names, dispatch)
 
-    def _capacity(self, waiting: Sized, dispatcher: Dispatcher) -> int:
-        if self._stopping:
-            return 0
-        return max(0, min(len(waiting), self._lookahead.window - dispatcher.pending))
+    def _collect(self, dispatch: _Dispatch) -> list[str]:
+        """Record and return the finished units, waiting for one if there is nothing else to do."""
+        dispatcher = dispatch.dispatcher
+        wait = not (self._must_push or self._has_room(dispatch))
+        patience = WITHDRAW_AFTER_SECONDS if dispatcher.pending > self._concurrency else math.inf
+        results = dispatcher.ended(self._cancellation, wait=wait, linger=self._lookahead.linger, patience=patience)
+        for result in results:
+            if isinstance(result, Ended):
+                self._record_result(result, dispatch.agenda)
+        for result in results:
+            if isinstance(result, Evaluated):
+                del dispatch.evaluations[result.unit]
+                if result.error is not None and not dispatch.stopped:
+                    raise result.error
+        if wait and not results and patience < math.inf:
+            self._lookahead.close()
+            dispatch.enqueue(self._withdraw(dispatch))
+        return [result.unit for result in results]
+
+    def _advance(self, name: str, dispatch: _Dispatch) -> None:
+        if dispatch.stopped:
+            return
+        unblocked = dispatch.agenda.advance(name)
+        dispatch.evaluations |= unblocked.deferred
+        ready = (unit for unit in unblocked.ready if unit not in self.outcome.ended)
+        dispatch.enqueue([*ready, *unblocked.deferred], dispatch.depths[name] + 1)
+        if unblocked.stops:
+            self._stop(dispatch)
+
+    def _has_room(self, dispatch: _Dispatch, starting: int = 0) -> bool:
+        """Return whether the next unit may be dispatched. Only units that converge are recorded beyond the slots."""
+        used = dispatch.dispatcher.pending + starting
+        if not dispatch.waiting or used >= self._lookahead.window:
+            return False
+        _, name = dispatch.waiting[0]
+        return used < self._concurrency or (name not in dispatch.evaluations and dispatch.agenda.converges(name))
+
+    def _check_stop(self, dispatch: _Dispatch) -> None:
+        self.outcome.cancelled = self._cancellation.cancelled
+        self.outcome.expired = self.outcome.expired or self._clock.now() > self._session.lease.deadline
+        if self._stopping or dispatch.stopped:
+            self._stop(dispatch)
+
+    def _stop(self, dispatch: _Dispatch) -> None:
+        dispatch.stopped = True
+        dispatch.waiting.clear()
+        self._withdraw(dispatch)
 
     def _withdraw(self, dispatch: _Dispatch, names: Collection[str] | None = None) -> frozenset[str]:
         """Withdraw and return the queued units, or those in `names`."""
         withdrawn = dispatch.dispatcher.withdraw(names)
-        for name in withdrawn:
+        for name in withdrawn.difference(dispatch.evaluations):
             self._undo_start(name, dispatch.agenda)
         return withdrawn
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
-        """Undo a unit's start record."""
-        self._withdrawn.add(name)
+        self._revoke_record(name)
         self.outcome.dispatched.remove(name)
-        before = self._before[name]
+        before = self._before.pop(name)
         if before is None:
             del agenda.ledger.desired[name]
         else:
             agenda.ledger.desired[name] = before
+
+    def _revoke_record(self, name: str) -> None:
+        self._withdrawn.add(name)
+        self._must_push = True
 
     def _await_approval(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
         """Handle a driver that made no change because its plan differs from the approved one."""
@@ -249,70 +351,71 @@ class Scheduler:
         agenda.ledger.replanned[name] = outcome.digest
         if isinstance(outcome, LimitExceeded):
             agenda.ledger.exceeded[name] = outcome.reason
-        agenda.renew([name])
         if self._fail_fast and self.outcome.stopped_by is None:
             self.outcome.stopped_by = name
 
-    def _record_results(self, results: Sequence[Ended], agenda: Agenda) -> None:
-        self.outcome.cancelled = self._cancellation.cancelled
-        for ended in results:
-            if isinstance(ended.outcome, AwaitingApproval):
-                self._await_approval(ended.unit, ended.outcome, agenda)
-                continue
-            if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
-                self.outcome.ended[ended.unit] = ended
-            self.outcome.unrecorded[ended.unit] = agenda.checkpoint(ended)
-            agenda.ledger.results[ended.unit] = self.outcome.unrecorded[ended.unit]
-            failed = isinstance(ended.outcome, Failed | Uncertain | Unknown)
-            if self._fail_fast and failed and self.outcome.stopped_by is None:
-                self.outcome.stopped_by = ended.unit
-
-    def _push_and_start(self, names: Sequence[str], dispatch: _Dispatch) -> None:
-        starting = {name: dispatch.agenda.begin(name) for name in names}
-        if not (self.outcome.unrecorded or self._withdrawn or starting):
+    def _record_result(self, ended: Ended, agenda: Agenda) -> None:
+        if isinstance(ended.outcome, AwaitingApproval):
+            self._await_approval(ended.unit, ended.outcome, agenda)
             return
-        deadline = self._deadline(starting.values(), dispatch.dispatcher.pending)
+        if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
+            self.outcome.ended[ended.unit] = ended
+        agenda.ledger.results[ended.unit] = self.outcome.unrecorded[ended.unit] = agenda.checkpoint(ended)
+        self._must_push = True
+        failed = isinstance(ended.outcome, Failed | Uncertain | Unknown)
+        if self._fail_fast and failed and self.outcome.stopped_by is None:
+            self.outcome.stopped_by = ended.unit
+
+    def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:
+        agenda, dispatcher, timeout = dispatch.agenda, dispatch.dispatcher, self._resolution_timeout
+        starting = {name: agenda.begin(name) for name in names if name not in dispatch.evaluations}
+        resolved_by = self._clock.now() + timeout
+        if self._must_push or starting or (names and resolved_by > self._session.lease.deadline):
+            timeouts = [starting[name].unit.rendered.timeout if name in starting else timeout for name in names]
+            # With no unit running, the run resolves, prepares teardowns or writes its transition.
+            if not self._push(starting, (dispatcher.due(timeouts) or resolved_by) + self._grace, dispatch):
+                self._stop(dispatch)
+                return
+        self._check_stop(dispatch)
+        for name in names:
+            if name not in starting:
+                if not dispatch.stopped:
+                    dispatcher.evaluate(name, dispatch.evaluations[name], timeout)
+            elif dispatch.stopped or agenda.ledger.is_held(name):
+                if name not in agenda.ledger.holds:  # the session records no start for these
+                    self._revoke_record(name)
+                self._advance(name, dispatch)
+            else:
+                self._start(starting[name], dispatch)
+
+    def _push(self, starting: Mapping[str, Started], deadline: Instant, dispatch: _Dispatch) -> bool:
+        """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
-        batch = Batch(dict(self.outcome.unrecorded), records, deadline, frozenset(self._withdrawn), approvals)
-        self._withdrawn.clear()
+        withdrawn = frozenset(self._withdrawn)
+        batch = Batch(dict(self.outcome.unrecorded), records, deadline, withdrawn, approvals, shortens=True)
+        self._must_push = False
         before = self._clock.monotonic()
         try:
             holds = self._session.checkpoint(batch)
         except NylError as error:
             self.outcome.interruption = self.outcome.interruption or error.about(environment=self.facts.environment)
-            return
+            self._withdrawn.update(starting)  # the push may have arrived
+            return False
         self._lookahead.pushed(self._clock.monotonic() - before)
         self.outcome.unrecorded.clear()
-        self._apply_holds(holds, dispatch)
-        for name, started in starting.items():
-            if name in holds:
-                dispatch.agenda.renew([name])
-            else:
-                self._start(started, dispatch)
-
-    def _apply_holds(self, holds: Mapping[str, Hold], dispatch: _Dispatch) -> None:
-        known = dispatch.agenda.ledger.holds
-        new = holds.keys() - known.keys()
-        known.update(holds)
-        if new:
-            self._withdraw(dispatch, new)
-            dispatch.agenda.renew(new & self._withdrawn)
-
-    def _deadline(self, starting: Collection[Started], pending: int) -> Instant | None:
-        """Return the time by which the slowest starting unit must finish, including its wait for a slot."""
-        if not starting:
-            return None
-        longest = max(started.unit.rendered.timeout for started in starting)
-        turns = -(-(pending + len(starting)) // self._concurrency)
-        return self._clock.now() + longest * turns + self._grace
+        self._withdrawn.clear()
+        dispatch.agenda.ledger.holds.update(holds)
+        for name in self._withdraw(dispatch, set(holds).difference(dispatch.evaluations)):
+            self._advance(name, dispatch)
+        return True
 
     def _start(self, started: Started, dispatch: _Dispatch) -> None:
         name, desired = started.unit.name, dispatch.agenda.ledger.desired
+        if name not in self._before:
+            self.outcome.dispatched.append(name)
         self._before[name] = desired.get(name)
         desired[name] = started.document
-        if name not in self.outcome.dispatched:
-            self.outcome.dispatched.append(name)
         dispatch.dispatcher.start(started)
 
 

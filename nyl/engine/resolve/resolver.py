@@ -1,6 +1,7 @@
 """Resolve each unit's references, compute its execution key and decide whether it runs."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from msgspec import Struct
@@ -11,7 +12,7 @@ from nyl.core.structs import replace
 from nyl.core.wording import with_article
 from nyl.engine.model.graph import dependents_of
 from nyl.engine.model.references import substitute
-from nyl.engine.prepare.driver_calls import CompletionOf, recovery_policy, unchanged_completion
+from nyl.engine.prepare.driver_calls import CompletionOf, declared_inputs, recovery_policy, unchanged_completion
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.producers import ProducerReceipt, Unavailable
@@ -73,6 +74,17 @@ class Resolution(Struct, frozen=True):
         return self.decision.standing
 
 
+class _Evaluation(Struct, frozen=True):
+    """The part of a resolution that does not depend on the unit's own state."""
+
+    policy: RecoveryPolicy
+    key: str | None = None
+    spec: Mapping[str, Any] | None = None
+    inputs: InputRecord | None = None
+    provenance: Mapping[str, Provenance] = {}
+    readiness: tuple[str, ...] = ()
+
+
 class Resolver:
     """Maintains the resolutions of an environment's units as new receipts arrive."""
 
@@ -95,6 +107,9 @@ class Resolver:
         self._complete = complete
         self._foreign = foreign
         self._dependents = dependents_of({name: unit.needs for name, unit in units.items()})
+        self._awaited: dict[str, set[str]] = {}
+        self._evaluated: dict[str, _Evaluation | NylError] = {}
+        self._reviews: dict[tuple[str, str], Review] = {}
         self.ledger = ledger
         self.resolutions: dict[str, Resolution] = {}
         self.renew(order)
@@ -107,6 +122,7 @@ class Resolver:
     def rebase(self, ledger: Ledger) -> None:
         """Resolve all units against a newer ledger."""
         self.ledger = ledger
+        self._evaluated.clear()
         self.renew(self._order)
 
     def ready(self, only: frozenset[str] | None) -> list[str]:
@@ -136,13 +152,55 @@ class Resolver:
             name = pending.pop()
             if name not in affected:
                 affected.add(name)
-                pending.extend(self._dependents[name])
+                pending.extend(self._dependents.get(name, ()))
         for name in self._order:
             if name in affected:
                 self.resolutions[name] = self._resolve(self._units[name])
 
+    def advance(self, changed: str) -> tuple[dict[str, Decision], dict[str, Callable[[], None]]]:
+        """Resolve a unit and the consumers that it unblocks. Blocked units keep their reasons until `renew`.
+
+        Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or render first.
+        Run the evaluation on any thread, then advance that consumer.
+        """
+        decisions, evaluations = dict[str, Decision](), dict[str, Callable[[], None]]()
+        pending = [self._units[changed]]
+        while pending:
+            unit = pending.pop()
+            self.resolutions[unit.name] = self._resolve(unit)
+            decisions[unit.name] = self.resolutions[unit.name].decision
+            for consumer in self._unblock_consumers(unit.name):
+                if not (hasattr(consumer.driver, "complete") or declared_inputs(consumer).fingerprint):
+                    pending.append(consumer)
+                    continue
+                producers = self._producers(consumer)
+                available = all(isinstance(producer, ProducerReceipt) for producer in producers.values())
+                if available and self._incarnation_conflict(consumer) is None:
+                    evaluations[consumer.name] = partial(self._evaluate_ahead, consumer, producers)
+        return decisions, evaluations
+
+    def _unblock_consumers(self, name: str) -> list[CheckedUnit]:
+        """Return the consumers that waited only for this unit, if its receipt is now readable."""
+        if isinstance(self._own_producer(name), Unavailable):
+            return []
+        consumers = [consumer for consumer in sorted(self._dependents[name]) if name in self._awaited[consumer]]
+        for consumer in consumers:
+            self._awaited[consumer].remove(name)
+        return [self._units[consumer] for consumer in consumers if not self._awaited[consumer]]
+
+    def _evaluate_ahead(
+        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
+    ) -> None:
+        """Store the slow parts of a resolution. They stay valid until `rebase`, because readable units do not run."""
+        evaluation = self._evaluated[unit.name] = self._evaluate(unit, producers)
+        if self._review and isinstance(evaluation, _Evaluation) and evaluation.key is not None:
+            self._reviews[unit.name, evaluation.key] = self._review(unit, evaluation.key)
+
     def _resolve(self, unit: CheckedUnit) -> Resolution:
         producers = self._producers(unit)
+        self._awaited[unit.name] = {
+            need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
+        }
         missing = [producer.reason for producer in producers.values() if isinstance(producer, Unavailable)]
         if self.ledger.is_held(unit.name):
             self.ledger.settle(unit.name, None)
@@ -178,7 +236,8 @@ class Resolver:
         if name in ledger.exceeded:
             decision = permit(replace(candidate, review=Review(ledger.exceeded[name])), self._rules)
         elif self._review and decision.standing in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
-            decision = permit(replace(candidate, review=self._review(unit, resolution.key)), self._rules)
+            review = self._reviews.get((name, resolution.key)) or self._review(unit, resolution.key)
+            decision = permit(replace(candidate, review=review), self._rules)
         return replace(resolution, decision=decision)
 
     def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
@@ -206,6 +265,21 @@ class Resolver:
     def _resolve_available(
         self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
     ) -> Resolution:
+        found = self._evaluated.get(unit.name) or self._evaluate(unit, producers)
+        if isinstance(found, NylError):
+            # Cancellation is reported once for the run, not as an error of each unit.
+            reported = None if found.diagnostic.code is Code.RUN_CANCELLED else found.about(unit=unit.name)
+            return Resolution(Decision(DecisionStatus.BLOCKED, found.diagnostic.message), error=reported)
+        self.ledger.settle(unit.name, found.key)
+        observed, inspected = self.ledger.observed_of(unit.name), self.ledger.inspected.get(unit.name)
+        if found.key is None:
+            return Resolution(decide_unevaluated(observed, found.policy))
+        decision = decide(found.key, unit.driver.behavior_version, observed, found.policy, inspected)
+        return Resolution(decision, found.key, found.spec, found.inputs, found.provenance, found.readiness)
+
+    def _evaluate(
+        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
+    ) -> _Evaluation | NylError:
         def production_of(address: UnitAddress) -> ProducerReceipt:
             production = producers[address.seen_from(self.ledger.snapshot.environment)]
             assert isinstance(production, ProducerReceipt)
@@ -222,20 +296,14 @@ class Resolver:
             completion, policy = self._complete(unit, resolved), recovery_policy(unit, resolved)
             inputs = None if completion is None else self._inputs(unit, completion.spec)
         except NylError as error:
-            # Cancellation is reported once for the run, not as an error of each unit.
-            reported = None if error.diagnostic.code is Code.RUN_CANCELLED else error.about(unit=unit.name)
-            return Resolution(Decision(DecisionStatus.BLOCKED, error.diagnostic.message), error=reported)
+            return error
         if completion is None or inputs is None:
-            self.ledger.settle(unit.name, None)
-            return Resolution(decide_unevaluated(self.ledger.observed_of(unit.name), policy))
+            return _Evaluation(policy)
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
         spec = with_dependency_keys(completion.spec, lambda address: production_of(address).receipt.execution_key)
         key = execution_key(unit.driver, spec, inputs)
-        self.ledger.settle(unit.name, key)
-        observed, inspected = self.ledger.observed_of(unit.name), self.ledger.inspected.get(unit.name)
-        decision = decide(key, unit.driver.behavior_version, observed, policy, inspected)
-        return Resolution(decision, key, spec, inputs, provenance, completion.readiness)
+        return _Evaluation(policy, key, spec, inputs, provenance, completion.readiness)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
         found: dict[UnitAddress, ProducerReceipt | Unavailable] = {}

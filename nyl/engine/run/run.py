@@ -88,7 +88,7 @@ class Run(ABC):
                 if snapshot is not initial:  # step 6 conflicted with another writer
                     self._rebase(snapshot)
                 # 3. Execute the ready units in parallel and checkpoint each result.
-                # 4. Resolve again after each wave, until no unit is ready.
+                # 4. Resolve the consumers of each result, until no unit is ready.
                 for agenda in self._executions(executor):
                     self._outcome = scheduler.run(agenda)
                 # 5. Tear down, retain or release units, consumers first.
@@ -143,6 +143,7 @@ class Run(ABC):
             concurrency=self._invocation.slot_count,
             grace=self._workspace.config.orchestration.lease_grace,
             fail_fast=self._fail_fast,
+            resolution_timeout=self._workspace.config.orchestration.resolution_timeout,
         )
 
     def _commit(self, session: Session, facts: RunFacts, conclusion: RunConclusion) -> _End:

@@ -174,8 +174,10 @@ class OwnRefs:
 
 
 def _apply_batch(before: Position, checkpoints: Mapping[str, Checkpoint], batch: Batch) -> tuple[Run, Lease]:
-    """Return the run and lease after a batch. The deadline never moves back."""
+    """Return the run and lease after a batch."""
     deadline = extend_deadline(before.lease.deadline, batch.deadline)
+    if batch.shortens and batch.deadline is not None:
+        deadline = batch.deadline
     ended = (set(checkpoints) | batch.withdrawn) - set(batch.starting)
     executing = {unit: key for unit, key in before.run.executing.items() if unit not in ended}
     executing.update({unit: document.execution_key for unit, document in batch.starting.items()})

@@ -26,11 +26,13 @@ class Batch(Struct, frozen=True):
     checkpoints: Mapping[str, Checkpoint] = {}
     starting: Mapping[str, DesiredUnit] = {}
     deadline: Instant | None = None
-    """The new deadline, unless the current one is later."""
+    """The new deadline, unless the current one is later and `shortens` is false."""
     withdrawn: frozenset[str] = frozenset()
     """Units that have a start record but will not start."""
     approvals: Mapping[str, Data] = {}
     """Starting unit -> its approval record."""
+    shortens: bool = False
+    """Whether `deadline` covers all running units, and so replaces a later one."""
 
 
 class Consumption(Struct, frozen=True):

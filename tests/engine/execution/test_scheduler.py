@@ -1,4 +1,4 @@
-"""Wave scheduling and checkpoints, with in-memory state and instant units."""
+"""Scheduling and checkpoints, with in-memory state and instant units."""
 
 import threading
 from collections.abc import Mapping
@@ -38,8 +38,8 @@ def pair() -> Estate:
     return Estate(unit("db", outputs={"host": "string"}), unit("web", values={"host": output("host", "db")}))
 
 
-def crowd(*names: str) -> Estate:
-    return Estate(*(unit(name) for name in names))
+def crowd(*names: str, idempotent: bool = False) -> Estate:
+    return Estate(*(unit(name, idempotent=idempotent) for name in names))
 
 
 def test_a_consumer_runs_in_a_later_wave_with_the_value_that_its_producer_just_gave() -> None:
@@ -68,7 +68,7 @@ def test_results_and_the_next_starts_share_a_push() -> None:
     estate = pair()
     estate.run(concurrency=1)
     pushes = [(sorted(batch.checkpoints), sorted(batch.starting)) for batch in estate.desk.batches]
-    assert pushes == [([], ["db"]), (["db"], []), ([], ["web"]), (["web"], [])]
+    assert pushes == [([], ["db"]), (["db"], ["web"]), (["web"], [])]
 
 
 @pytest.mark.parametrize("slots", [1, 2, 3])
@@ -157,7 +157,7 @@ def test_fail_fast_starts_nothing_further_and_says_so() -> None:
 
 
 def test_units_that_were_recorded_ahead_and_did_not_start_are_withdrawn() -> None:
-    estate = crowd(*(f"u{number:02}" for number in range(60)))
+    estate = crowd(*(f"u{number:02}" for number in range(60)), idempotent=True)
     ended = estate.run({"u20": BREAKS}, concurrency=1, fail_fast=True)
     withdrawn = {name for batch in estate.desk.batches for name in batch.withdrawn}
     assert set(estate.desk.started) - withdrawn == set(estate.ran) == set(ended.outcome.dispatched)
@@ -193,7 +193,7 @@ def test_consumers_of_a_unit_that_a_hold_reached_do_not_run_either() -> None:
 
 def test_a_hold_takes_back_a_unit_that_was_recorded_ahead_and_waits_for_a_slot() -> None:
     names = [f"u{number:02}" for number in range(60)]
-    estate, desk = crowd(*names), Desk()
+    estate, desk = crowd(*names, idempotent=True), Desk()
     held: list[str] = []
     read = threading.Event()
 
@@ -219,7 +219,8 @@ def test_a_hold_takes_back_a_unit_that_was_recorded_ahead_and_waits_for_a_slot()
 
 
 def test_units_that_wait_for_a_slot_are_taken_back_when_a_unit_takes_long() -> None:
-    estate, desk, taken_back = crowd(*(f"u{number:02}" for number in range(60))), Desk(), threading.Event()
+    estate = crowd(*(f"u{number:02}" for number in range(60)), idempotent=True)
+    desk, taken_back = Desk(), threading.Event()
     slow: list[str] = []
 
     def execute(unit: CheckedUnit, document: DesiredUnit) -> Outcome:
@@ -328,7 +329,7 @@ def test_progress_and_report_say_why_a_unit_runs(behavior_version: int, command:
     assert [event.reason for event in estate.events if isinstance(event, UnitStarted)] == ["no receipt", reason]
 
 
-def test_every_dispatched_unit_has_a_start_and_an_end_and_every_wave_is_announced() -> None:
+def test_every_dispatched_unit_has_a_start_and_an_end_and_only_the_first_wave_is_announced() -> None:
     estate = pair()
     estate.run({"web": BREAKS})
     starts = [event.unit for event in estate.events if isinstance(event, UnitStarted)]
@@ -336,7 +337,7 @@ def test_every_dispatched_unit_has_a_start_and_an_end_and_every_wave_is_announce
     waves = [(event.starting, event.done, event.total) for event in estate.events if isinstance(event, WaveStarted)]
     assert starts == ["db", "web"]
     assert ends == [("db", "executed", ""), ("web", "failed", BREAKS.message)]
-    assert waves == [(1, 0, 2), (1, 1, 2)]
+    assert waves == [(1, 0, 2)]
 
 
 def test_a_change_that_is_not_what_was_approved_leaves_its_unit_as_if_it_had_not_started() -> None:
