@@ -1,9 +1,11 @@
 """Call a unit's driver with its checkouts, environment variables, secrets and output stream."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from graphlib import TopologicalSorter
 from pathlib import Path, PurePosixPath
+from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec import Struct
@@ -107,19 +109,38 @@ class UnitExecutor(Struct, frozen=True):
         return self.work(unit, recorded.place, act)
 
     def map(
-        self, call: Callable[[str], _Outcome], units: Iterable[str], *, cancel_on_error: bool = False
+        self,
+        call: Callable[[str], _Outcome],
+        units: Iterable[str],
+        *,
+        cancel_on_error: bool = False,
+        needs: Mapping[str, Set[str]] | None = None,
     ) -> dict[str, _Outcome]:
         """Call a function for each unit name in parallel, and return the results in name order.
 
+        A call starts as soon as the calls for the unit's `needs` have returned.
         With `cancel_on_error`, an exception such as KeyboardInterrupt stops the running tools instead of awaiting them.
         """
-        from concurrent.futures import ThreadPoolExecutor
+        from concurrent.futures import Future, ThreadPoolExecutor
 
         cancellation = self.invocation.workspace.cancellation
+        names = set(units)
+        sorter = TopologicalSorter({name: needs[name] & names if needs else () for name in names})
+        sorter.prepare()
+        results: dict[str, _Outcome] = {}
+        running: dict[Future[_Outcome], str] = {}
+        finished: SimpleQueue[Future[_Outcome]] = SimpleQueue()
         with ThreadPoolExecutor(self.invocation.slot_count) as pool:
-            futures = {name: pool.submit(call, name) for name in sorted(units)}
             try:
-                return {name: future.result() for name, future in futures.items()}
+                while sorter.is_active():
+                    for name in sorted(sorter.get_ready()):
+                        future = pool.submit(call, name)
+                        running[future] = name
+                        future.add_done_callback(finished.put)
+                    future = finished.get()
+                    results[running[future]] = future.result()
+                    sorter.done(running.pop(future))
+                return {name: results[name] for name in sorted(names)}
             except BaseException:
                 if cancel_on_error and not cancellation.cancelled:
                     cancellation.cancel()

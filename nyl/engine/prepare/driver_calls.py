@@ -6,6 +6,7 @@ Expansion extends a spec before its references are parsed. Completion extends a 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from threading import Lock
 from typing import Any, TypeVar, cast
 
 from nyl.core.canonical import digest
@@ -114,6 +115,7 @@ class _Completions:
     source: SourceProject | None
     ask: Callable[[Completes, ResolvedUnit, SourceProject], Completion | None]
     known: dict[tuple[str, str], Completion] = field(default_factory=dict)
+    lock: Lock = field(default_factory=Lock)
 
     def __call__(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> Completion | None:
         source = self.source
@@ -122,7 +124,8 @@ class _Completions:
         driver, resolved = cast(Completes, unit.driver), unit.resolved(self.environment, spec)
         key = (unit.name, digest(spec))
         if key not in self.known:
-            completion = call_driver_hook(unit.rendered, "the inputs", lambda: self.ask(driver, resolved, source))
+            with self.lock:  # drivers need not complete units concurrently
+                completion = call_driver_hook(unit.rendered, "the inputs", lambda: self.ask(driver, resolved, source))
             if completion is None:
                 return None
             self.known[key] = completion
