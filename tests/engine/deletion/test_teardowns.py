@@ -107,7 +107,7 @@ def test_each_start_is_recorded_as_in_progress_before_the_teardown_runs() -> Non
 
 def test_a_hold_that_arrives_between_batches_stops_the_unit_and_what_it_depends_on() -> None:
     estate = chain()
-    ended = estate.run(permissions=ALLOWED, desk=Desk(holds={2: {"middle": HOLD}}))
+    ended = estate.run(permissions=ALLOWED, desk=Desk(holds={1: {"middle": HOLD}}))
     assert estate.ran == ["-top"]
     assert results(ended) == {"top": "removed", "middle": "held", "base": "pending-teardown"}
     document = estate.state.desired["middle"]
