@@ -17,6 +17,7 @@ from scripts.benchmarks.growth import growth
 from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
 from scripts.benchmarks.network import network
 from scripts.benchmarks.rows import Bench, Row
+from scripts.benchmarks.scheduling import scheduling
 from scripts.benchmarks.takeovers import DeadRun, takeover
 from scripts.benchmarks.trees import trees
 from scripts.benchmarks.workloads import IDEMPOTENT, NylWorld, Yardstick
@@ -208,6 +209,7 @@ BENCHMARKS = {
     "hooks": hooks,
     "trees": trees,
     "drivers": drivers,
+    "scheduling": scheduling,
 }
 
 
