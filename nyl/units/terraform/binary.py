@@ -1,14 +1,18 @@
 """Select the terraform or tofu executable. A version manager's shim or a wrapper may come first on PATH."""
 
 import json
+import mmap
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 
 from msgspec import Struct
 
-from nyl.units.commands.steps import interruption_reason
+from nyl.core.canonical import digest
+from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.errors import TerraformError
@@ -24,15 +28,31 @@ PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PA
 """Keeps the user's extra arguments away from commands whose output nyl parses."""
 
 _VERSION = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
+_MAIN_PACKAGE = {"terraform": "github.com/hashicorp/terraform", "tofu": "github.com/opentofu/opentofu/cmd/tofu"}
+_BUILD_INFO_BYTES = 16 * 1024 * 1024
+"""How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
 
 
-class Binary(Struct, frozen=True):
+class Binary(Struct, frozen=True, dict=True):
     """An executable of a tool."""
 
     program: str
     path: Path
     version: str | None = None
     """Its version in the module directory, if selecting it required one."""
+
+    @cached_property
+    def is_direct(self) -> bool:
+        """Whether this is the tool itself according to its Go build information, rather than a shim or wrapper.
+
+        If so, its exit codes are reliable and its version is the same in every directory.
+        """
+        line = f"path\t{_MAIN_PACKAGE.get(self.program)}\n".encode()
+        try:
+            with self.path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+                return content.rfind(line, max(0, len(content) - _BUILD_INFO_BYTES)) >= 0
+        except (OSError, ValueError):  # unreadable or empty
+            return False
 
 
 def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None = None) -> Binary:
@@ -97,10 +117,24 @@ def is_script(path: Path) -> bool:
 
 
 def query_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
-    """Run `version` in the module directory. Raises TerraformError.
+    """Return the tool's version in the module directory. Raises TerraformError.
 
-    The result is not cached: the shims of mise and tenv are native executables that select a version by directory.
+    A shim's version is not cached: those of mise and tenv are native executables that select a version by directory.
     """
+    if not binary.is_direct:
+        return _run_version(binary, unit, context, folder)
+    stat = binary.path.stat()
+    key = digest(f"{binary.path!a} {stat.st_ino} {stat.st_size} {stat.st_mtime_ns} {stat.st_ctime_ns}")
+    file = context.cache / "terraform" / "versions" / f"{key.rpartition(':')[2]}.json"
+    with suppress(OSError, ValueError):
+        return _parse_version(file.read_bytes())
+    version = _run_version(binary, unit, context, folder)
+    with suppress(OSError):
+        replace_private_json(file, {"terraform_version": version}, context.temporary.name)
+    return version
+
+
+def _run_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
     program, path = binary.program, binary.path
     try:
         return _parse_version(_version_output(binary, unit, context, folder))

@@ -1,7 +1,7 @@
-"""Check a root module's variables and outputs against its unit, and cache them by file contents and tool version.
+"""Check a root module's variables and outputs against its unit.
 
-Reading them costs an extra `show -json` process. They depend only on the root module's files, so an execution that
-needs no change digest can use the cache instead.
+`show -json` reports them, but starts every provider to load its schema. They depend only on the root module's files, so
+an operation that needs no change digest parses those files, or uses the cached result of an earlier `show -json`.
 """
 
 import hashlib
@@ -16,13 +16,15 @@ from msgspec import Struct
 from nyl.core.canonical import digest
 from nyl.units.commands.steps import replace_private_json
 from nyl.units.outcomes import FailureCategory
+from nyl.units.terraform.analysis.configuration import parse_module
 from nyl.units.terraform.binary import check_version, is_script
 from nyl.units.terraform.errors import TerraformError
+from nyl.units.terraform.var_commands import release
 from nyl.units.terraform.workdir import Workdir
 
 
 class Declarations(Struct, frozen=True):
-    """A root module's declarations, as reported in a JSON plan."""
+    """A root module's declarations."""
 
     outputs: Mapping[str, bool]
     """Whether each output is sensitive."""
@@ -55,7 +57,7 @@ def warn_withheld(workdir: Workdir, variables: Iterable[str]) -> None:
 
 def check_declarations(module: Declarations, workdir: Workdir) -> None:
     """Raise TerraformError if the version or outputs do not match the unit, and warn of ignored variables."""
-    unit, program = workdir.unit, workdir.binary.program
+    unit = workdir.unit
     check_version(workdir.binary, module.version, unit)
     unknown = sorted(set(unit.spec.get("variables", {})) - module.variables)
     if unknown:
@@ -70,13 +72,38 @@ def check_declarations(module: Declarations, workdir: Workdir) -> None:
             f"the module has no output {', '.join(missing)}; add it to the module, or remove it from `spec.outputs`",
             FailureCategory.OUTPUTS,
         )
-    exposed = sorted(name for name, output in unit.outputs.items() if module.outputs[name] and not output.sensitive)
+    check_sensitive(module.outputs, workdir)
+
+
+def check_sensitive(sensitive: Mapping[str, bool], workdir: Workdir) -> None:
+    """Raise TerraformError if the unit would record an output that the tool marks as sensitive."""
+    unit, program = workdir.unit, workdir.binary.program
+    exposed = sorted(name for name, output in unit.outputs.items() if sensitive.get(name) and not output.sensitive)
     if exposed:
         raise TerraformError(
             f"{program} marks output {', '.join(exposed)} as sensitive; declare it with `sensitive: true` in "
             "`spec.outputs`",
             FailureCategory.OUTPUTS,
         )
+
+
+def parsed_declarations(workdir: Workdir) -> Declarations | None:
+    """Return the declarations in the module's files, or None if only the tool can determine them.
+
+    Raises TerraformError if they do not match the unit.
+    """
+    if not workdir.binary.is_direct or workdir.backend.type in ("cloud", "remote"):  # another version may have planned
+        return None
+    # OpenTofu before 1.8 ignores .tofu files, as Terraform does.
+    dialect = workdir.binary.program if release(workdir.version) >= (1, 8) else "terraform"
+    module = parse_module(workdir.module_texts, dialect)
+    outputs = {name: output.settings.get("sensitive", False) for name, output in module.outputs.items()}
+    is_literal = all(isinstance(sensitive, bool) for sensitive in outputs.values())
+    if module.syntax_errors or not is_literal or workdir.unit.outputs.keys() - outputs.keys():
+        return None
+    declarations = Declarations(outputs, frozenset(module.variables), workdir.version)
+    check_declarations(declarations, workdir)
+    return declarations
 
 
 def cached_declarations(workdir: Workdir) -> Declarations | None:

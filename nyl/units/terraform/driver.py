@@ -30,7 +30,12 @@ from nyl.units.outcomes import (
     Verified,
     VerifyOutcome,
 )
-from nyl.units.terraform.declarations import cache_declarations, cached_declarations
+from nyl.units.terraform.declarations import (
+    cache_declarations,
+    cached_declarations,
+    check_sensitive,
+    parsed_declarations,
+)
 from nyl.units.terraform.errors import TerraformError
 from nyl.units.terraform.inputs import unit_inputs, unit_schema
 from nyl.units.terraform.ownership import claim_state, declared_state, recording_new_state
@@ -113,6 +118,8 @@ class TerraformDriver:
         try:
             with open_workdir(self.program, unit, context) as workdir:
                 plan = make_plan(workdir)
+                if plan.is_empty and parsed_declarations(workdir):
+                    return Verified(False)
                 shown = show_plan(workdir, plan)
         except TerraformError as error:
             return error.without_effect
@@ -158,8 +165,10 @@ def _apply(workdir: Workdir) -> Succeeded | AwaitingApproval:
             return AwaitingApproval(digest)
     workdir = with_workspace(workdir)
     plan = make_plan(workdir)
-    # Always read an empty plan, because a wrapper that rewrites exit codes could be hiding changes.
-    module = cached_declarations(workdir) if approved is None and not plan.is_empty else None
+    module = None
+    if approved is None:
+        # A wrapper's empty plan is always read, because it could be hiding changes by rewriting the exit code.
+        module = parsed_declarations(workdir) or (None if plan.is_empty else cached_declarations(workdir))
     if module is None:
         shown = show_plan(workdir, plan)
         if approved not in (None, shown.change.digest):
@@ -183,6 +192,7 @@ def _outputs(workdir: Workdir, outputs: Mapping[str, Any]) -> Mapping[str, Any]:
 def _query_outputs(workdir: Workdir) -> Mapping[str, Any]:
     outputs = workdir.read_json("output", "-json", "-no-color", parse_float=finite, parse_constant=no_constant)
     try:
+        check_sensitive({name: bool(output.get("sensitive")) for name, output in outputs.items()}, workdir)
         return {name: output["value"] for name, output in outputs.items()}
     except (AttributeError, KeyError, TypeError):
         message = f"`{workdir.binary.program} output -json` returned an unexpected format"

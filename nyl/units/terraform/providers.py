@@ -1,6 +1,9 @@
 """Provider installation: the dependency lock file, and the plugin cache that all units on a machine share."""
 
+import os
 import re
+import shutil
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
@@ -13,12 +16,12 @@ from nyl.units.terraform.errors import TerraformError
 
 LOCK_FILE = ".terraform.lock.hcl"
 _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
+_PROVIDER_VERSION = re.compile(_PROVIDER.pattern + r'\s*\{\s*version\s*=\s*"([^"]+)"', re.MULTILINE)
 
 
 def locked_providers(module: Path) -> frozenset[str]:
     """Return the provider addresses in a module's lock file, if it has one."""
-    file = module / LOCK_FILE
-    return frozenset(_PROVIDER.findall(file.read_text("utf-8", "replace")) if file.is_file() else ())
+    return frozenset(_PROVIDER.findall(_lock_file_text(module)))
 
 
 def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
@@ -31,8 +34,38 @@ def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
 
 
 @contextmanager
+def plugin_cache_for_init(context: ExecutionContext, module: Path, *, exclusive: bool) -> Iterator[Mapping[str, str]]:
+    """Yield the environment variables that give an `init` safe use of the cache. Raises TerraformError or OSError.
+
+    An `init` that is expected to download providers locks the cache, so that other units wait and reuse them. Unless
+    `exclusive`, any other runs in parallel on a private cache of symlinks, and its downloads are shared afterwards.
+    """
+    cache = _cache(context)
+    used = cache.with_name("plugins-used")
+    is_overridden = not context.variables.keys().isdisjoint(cache_variables(context))
+    locked = _PROVIDER_VERSION.findall(_lock_file_text(module))
+    with lock_plugin_cache(context):
+        packages = _packages(cache)
+        missing = set(map("/".join, locked)) - {package.rpartition("/")[0] for package in packages}
+        if exclusive or is_overridden or missing or not used.exists():
+            yield {}
+            used.touch()
+            return
+    private = Path(tempfile.mkdtemp(prefix="plugins-", dir=context.temporary))
+    for package in packages:
+        (private / package).parent.mkdir(parents=True, exist_ok=True)
+        (private / package).symlink_to(cache / package)
+    yield {"TF_PLUGIN_CACHE_DIR": str(private)}
+    if downloaded := {package for package in _packages(private) if not (private / package).is_symlink()}:
+        with lock_plugin_cache(context):
+            for package in downloaded:
+                if not os.path.lexists(cache / package):
+                    shutil.copytree(private / package, cache / package)
+
+
+@contextmanager
 def lock_plugin_cache(context: ExecutionContext) -> Iterator[None]:
-    """Lock the plugin cache for an `init`. Raises TerraformError or OSError.
+    """Lock the plugin cache. Raises TerraformError or OSError.
 
     If the block raises or the process dies, the next caller deletes the packages that it added: they may be truncated,
     and a module without a lock file has no checksum to detect that.
@@ -41,7 +74,7 @@ def lock_plugin_cache(context: ExecutionContext) -> Iterator[None]:
     cache.mkdir(mode=0o700, parents=True, exist_ok=True)
     journal = cache.with_name("complete-plugins")
     with lock_cache_directory(cache.parent, context):
-        packages = {path.relative_to(cache).as_posix() for path in cache.glob("*/*/*/*/*") if path.is_dir()}
+        packages = _packages(cache)
         if journal.exists():
             for package in packages.difference(journal.read_text("utf-8").splitlines()):
                 remove(cache / package)
@@ -68,6 +101,16 @@ def _raise_if_stopped(context: ExecutionContext) -> None:
         raise TerraformError(
             "the unit timed out while waiting for another unit's `init` to release the plugin cache", interrupted=True
         )
+
+
+def _lock_file_text(module: Path) -> str:
+    file = module / LOCK_FILE
+    return file.read_text("utf-8", "replace") if file.is_file() else ""
+
+
+def _packages(cache: Path) -> set[str]:
+    """List a cache's packages as `host/namespace/type/version/platform`."""
+    return {path.relative_to(cache).as_posix() for path in cache.glob("*/*/*/*/*") if path.is_dir()}
 
 
 def _cache(context: ExecutionContext) -> Path:

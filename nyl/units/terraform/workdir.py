@@ -30,7 +30,13 @@ from nyl.units.terraform.backend import (
 from nyl.units.terraform.binary import COLLECT_RARELY, PRIVATE, Binary, find_binary, query_version
 from nyl.units.terraform.errors import TerraformError
 from nyl.units.terraform.inputs import SOURCE
-from nyl.units.terraform.providers import LOCK_FILE, cache_variables, lock_plugin_cache, locked_providers
+from nyl.units.terraform.providers import (
+    LOCK_FILE,
+    cache_variables,
+    lock_plugin_cache,
+    locked_providers,
+    plugin_cache_for_init,
+)
 from nyl.units.terraform.var_commands import var_command
 
 _MAX_SOCKET_DIRECTORY = 80
@@ -227,8 +233,10 @@ def _prepare(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Wor
     if "backendType" in unit.spec:
         write_backend_block(directory / _BACKEND_FILE, unit.spec["backendType"])
     locked = locked_providers(directory)
-    with lock_plugin_cache(context):
-        workdir, result = _init_with_fallback(workdir)
+    # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
+    may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
+    with plugin_cache_for_init(context, directory, exclusive=may_use_pg) as variables:
+        workdir, result = _init_with_fallback(workdir.with_variables(**variables))
         if result.exit_code != 0:
             raise _init_failure(workdir, result)
     check_backend(workdir.backend, workdir.workspace, unit.spec.get("backendType"))

@@ -11,11 +11,15 @@ from nyl.units.terraform.errors import TerraformError
 from nyl.units.terraform.workdir import prepared
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
 
+COMPUTED = SHOWN.replace("output\n", "output\n  sensitive = !true\n")
+"""Only the tool can evaluate this output's sensitivity."""
+
 
 @pytest.fixture
 def known(module: Module, tmp_path: Path) -> Module:
     """A unit that was executed, whose module is known to say that its output is sensitive, which is not so."""
     module.context.shared = tmp_path / "shared"
+    module.write(LOCAL + SIZED + COMPUTED)
     module.declare(size="integer")
     module.applied(size=1)
     told = json.loads(remembered(module).read_text())
@@ -42,7 +46,7 @@ def test_a_module_that_is_known_is_not_asked_for_again(known: Module) -> None:
 
 
 def test_a_file_that_changed_makes_another_module(known: Module) -> None:
-    known.write(LOCAL + SIZED + SHOWN + "\n")
+    known.write(LOCAL + SIZED + COMPUTED + "\n")
     assert not trusts_what_it_knows(known)
 
 
@@ -50,6 +54,7 @@ def test_a_file_that_changed_makes_another_module(known: Module) -> None:
     ("name", "text"),
     [
         ("override.tf", 'output "size" {\n  sensitive = true\n}\n'),
+        ("override.tf", 'output "size" {\n  sensitive = !false\n}\n'),
         ("size_override.tf.json", '{"output": {"size": {"sensitive": true}}}'),
     ],
 )
@@ -84,6 +89,7 @@ def test_a_file_elsewhere_that_a_file_of_the_module_links_to_makes_another_modul
 
 def test_units_of_one_known_module_are_each_held_to_what_they_declare(module: Module, tmp_path: Path) -> None:
     module.context.shared = tmp_path / "shared"
+    module.write(LOCAL + SIZED + COMPUTED)
     module.applied(size=1)
     module.declare(weight="integer")
     refused = module.apply(size=2, colour="red")
@@ -153,7 +159,7 @@ def test_what_is_damaged_is_asked_again(known: Module, damage: str) -> None:
 
 def test_a_known_module_gets_values_that_no_plan_holds_when_they_come_later(either: Module, tmp_path: Path) -> None:
     either.context.shared = tmp_path / "shared"
-    either.write(LOCAL + SIZED + SHOWN + 'variable "token" {\n  ephemeral = true\n  default = null\n}\n')
+    either.write(LOCAL + SIZED + COMPUTED + 'variable "token" {\n  ephemeral = true\n  default = null\n}\n')
     either.applied(size=1)
     assert remembered(either).exists()
     either.applied(size=2, token="b")
@@ -164,5 +170,22 @@ def test_a_cache_that_cannot_be_written_costs_nothing_else(module: Module, tmp_p
     module.context.shared = tmp_path / "shared"
     (module.context.cache / "terraform").mkdir(parents=True)
     (module.context.cache / "terraform" / "modules").touch()
+    module.write(LOCAL + SIZED + COMPUTED)
     module.applied(size=1)
     module.applied(size=2)
+
+
+def test_only_opentofu_reads_declarations_from_tofu_files(either: Module) -> None:
+    either.write(LOCAL + SIZED + COMPUTED.replace("!", ""), "infra/db/main.tofu")
+    either.declare(size="integer")
+    either.apply(size=1)
+    assert either.state.exists() == (either.driver.program == "terraform")
+
+
+def test_an_output_that_is_still_sensitive_in_the_state_is_not_recorded(either: Module) -> None:
+    either.write(LOCAL + SIZED + COMPUTED.replace("!", ""))
+    either.applied(size=1)
+    either.write(LOCAL + SIZED + SHOWN + 'resource "terraform_data" "other" {}\n')
+    either.admit(TF_CLI_ARGS_plan="-target=terraform_data.other")
+    either.declare(size="integer")
+    assert "as sensitive" in str(either.apply())

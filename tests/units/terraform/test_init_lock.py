@@ -1,4 +1,4 @@
-"""Units share downloads of plugins, and one init runs at a time, in one process and in several."""
+"""Two `init` commands never use the same plugin cache directory at once, within or across processes."""
 
 import os
 import subprocess

@@ -10,7 +10,7 @@ import pytest
 
 from nyl.units.outcomes import Failed, Removed
 from nyl.units.terraform.errors import TerraformError
-from nyl.units.terraform.providers import cache_variables, lock_plugin_cache
+from nyl.units.terraform.providers import cache_variables, lock_plugin_cache, plugin_cache_for_init
 from nyl.units.terraform.workdir import prepared
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
@@ -94,3 +94,30 @@ def test_packages_of_an_interrupted_init_are_not_reused(module: Module, tmp_path
         raise TerraformError("cancelled")
     with lock_plugin_cache(module.context):
         assert (complete.exists(), partial.exists()) == (True, False)
+
+
+def test_a_provider_that_a_parallel_init_downloads_is_shared(pet: Module, tmp_path: Path) -> None:
+    pet.context.shared = tmp_path / "cache"
+    with plugin_cache_for_init(pet.context, tmp_path, exclusive=False):
+        pass  # the first init on a machine is never parallel
+    pet.applied()
+    assert len(cached(pet)) == 1
+    pet.applied()
+    assert "from the shared cache" in pet.text
+    assert not list(pet.temporary.rglob("terraform-provider-*"))
+
+
+def test_init_locks_the_cache_only_until_the_locked_providers_are_in_it(module: Module, tmp_path: Path) -> None:
+    module.context.shared = tmp_path / "cache"
+    directory = module.write('provider "example.com/a/b" {\n  version = "1.0.0"\n}\n', LOCK).parent
+    cache = Path(cache_variables(module.context)["TF_PLUGIN_CACHE_DIR"])
+    for version in ("0.9.0", "1.0.0"):
+        with plugin_cache_for_init(module.context, directory, exclusive=False) as variables:
+            assert not variables
+            (cache / f"example.com/a/b/{version}/linux_amd64").mkdir(parents=True)
+    module.context.deadline = 0  # fail instead of waiting
+    with (
+        plugin_cache_for_init(module.context, directory, exclusive=False) as first,
+        plugin_cache_for_init(module.context, directory, exclusive=False) as second,
+    ):
+        assert first != second

@@ -10,7 +10,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.parse_cache import parse_files
+from nyl.units.terraform.analysis.parse_cache import parse_file, parse_files
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, Block, Expression
 
 SUFFIXES = (".tf", ".tf.json", ".tofu", ".tofu.json")
@@ -97,6 +97,16 @@ def read_module(tree: SourceTree, directory: str, program: str = "tofu") -> Modu
     paths = _loaded_files(tree.files(resolved, recursive=False), program)
     files = parse_files(tree, (path for path in paths if not path.endswith(".json")), "hcl")
     files |= parse_files(tree, (path for path in paths if path.endswith(".json")), "json")
+    return _merge_files(resolved, paths, files)
+
+
+def parse_module(texts: Mapping[str, bytes], program: str) -> Module:
+    """Read a module from the contents of its files, by name."""
+    names = _loaded_files(texts, program)
+    return _merge_files("", names, {name: parse_file(name, texts[name]) for name in names})
+
+
+def _merge_files(directory: str, paths: list[str], files: Mapping[str, Block]) -> Module:
     blocks: list[Block] = []
     for path in filter(files.__contains__, paths):
         for block in files[path].blocks:
@@ -104,7 +114,7 @@ def read_module(tree: SourceTree, directory: str, program: str = "tofu") -> Modu
                 _override(blocks, block)
             else:
                 blocks.append(block)
-    return Module(resolved, tuple(paths), tuple(blocks))
+    return Module(directory, tuple(paths), tuple(blocks))
 
 
 def is_local_source(source: object) -> bool:

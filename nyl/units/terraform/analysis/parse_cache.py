@@ -15,6 +15,11 @@ def parse_files(tree: SourceTree, paths: Iterable[str], format: Format) -> dict[
     return {path: _block(path, data) for path, data in parsed.items()}
 
 
+def parse_file(path: str, content: bytes) -> Block:
+    """Parse a configuration file without the cache."""
+    return _block(path, _parse("json" if path.endswith(".json") else "hcl", content))
+
+
 def _parse(format: Format, content: bytes) -> Sequence[Any]:
     from nyl.units.terraform.analysis.parser import parse
 
