@@ -19,6 +19,7 @@ from scripts.benchmarks.network import network
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.scheduling import scheduling
 from scripts.benchmarks.takeovers import DeadRun, takeover
+from scripts.benchmarks.terragrunt import terragrunt
 from scripts.benchmarks.trees import trees
 from scripts.benchmarks.workloads import IDEMPOTENT, NylWorld, Yardstick
 from tests.support.process.git_processes import GitRecorder
@@ -209,6 +210,7 @@ BENCHMARKS = {
     "hooks": hooks,
     "trees": trees,
     "drivers": drivers,
+    "terragrunt": terragrunt,
     "scheduling": scheduling,
 }
 
