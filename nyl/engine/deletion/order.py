@@ -24,7 +24,7 @@ _UNREADABLE = "possibly "
 def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
     """Return each unit's dependencies, from its references, its receipt's provenance and `dependsOn`."""
     return {
-        name: frozenset(_needs(document, observed.get(name))) & desired.keys() - {name}
+        name: frozenset(need for need in _needs(document, observed.get(name)) if need in desired and need != name)
         for name, document in desired.items()
     }
 

@@ -243,7 +243,7 @@ class Resolver:
     def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
         """Return why a previous incarnation prevents the unit from starting, or None."""
         recorded = self.ledger.desired_of(unit.name)
-        if unit.name in self.ledger.takeover.removed & self.ledger.dropped:
+        if unit.name in self.ledger.takeover.removed and unit.name in self.ledger.dropped:
             return "a dead run tore it down; the next run creates it again"
         if recorded is None or recorded.unit.uid is None:
             return None
