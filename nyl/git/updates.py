@@ -106,12 +106,17 @@ class RefStore(Protocol):
 
 
 def matches(ref: str, pattern: str) -> bool:
-    """Match a ref against a full name or a prefix followed by `*`."""
-    if pattern.endswith("*"):
-        return ref.startswith(pattern[:-1])
-    return ref == pattern
+    """Match a ref against a full name or a pattern with one `*`."""
+    prefix, star, suffix = pattern.partition("*")
+    return ref.startswith(prefix) and ref.endswith(suffix, len(prefix)) if star else ref == pattern
 
 
 def matching(refs: Mapping[str, str], patterns: Sequence[str]) -> dict[str, str]:
     """Return the refs that match any of the patterns."""
-    return {ref: oid for ref, oid in refs.items() if any(matches(ref, pattern) for pattern in patterns)}
+    names, prefixes = set(patterns), tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
+    others = [pattern for pattern in patterns if "*" in pattern[:-1]]
+    return {
+        ref: oid
+        for ref, oid in refs.items()
+        if ref in names or ref.startswith(prefixes) or any(matches(ref, pattern) for pattern in others)
+    }

@@ -4,10 +4,11 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.cache import Cache
 from nyl.core.clock import Clock
+from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.git.commits import CommitWriter
@@ -25,6 +26,7 @@ from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import CoordinationReader, RefTips, delete_command
 from nyl.state.storage.errors import foreign_run
+from nyl.state.storage.fetcher import StateFetcher
 from nyl.state.storage.reader import DocumentReader
 from nyl.state.storage.rewrite_guard import SeenRefs
 
@@ -49,6 +51,7 @@ class StateParts(Struct, frozen=True):
     """Whether `remote` is a local copy."""
     owner: "StateOwner | None" = None
     """The project that uses the store; None disables the ownership check."""
+    fetcher: StateFetcher = field(default_factory=StateFetcher)
 
 
 class StateStore:
@@ -74,6 +77,7 @@ class StateStore:
             clock=parts.clock,
             on_wait=parts.on_wait,
             is_local=parts.is_local,
+            fetcher=parts.fetcher,
         )
 
     @property
@@ -86,16 +90,20 @@ class StateStore:
         """Low-level access, for checks and history."""
         return self._access
 
-    def read(self) -> StateSnapshot:
-        """Fetch and return the current state, without a lease.
+    def read(self, *, cached: bool = False) -> StateSnapshot:
+        """Fetch and return the current state, without a lease. `cached` allows reusing a fetch; see `StateFetcher`.
 
         Git does not list refs atomically, so a fetch can see half of a transition. A failed read is retried once if the
         refs have moved.
         """
-        seen = self._access.look()
+        commits = self._access.fetcher.cached(self._access.remote, self.refs.patterns) if cached else None
+        seen = self._access.look() if commits is None else RefTips(self.refs, commits)
         try:
             return self._access.snapshot(seen)
-        except NylError:
+        except NylError as error:
+            is_partial = (seen.at(self.refs.desired) is None) != (seen.at(self.refs.observed) is None)
+            if error.diagnostic.code is Code.STATE_MISSING and not is_partial:
+                raise
             again = self._access.look()
             if again.commits == seen.commits:
                 raise
@@ -139,6 +147,7 @@ class StateStore:
 
     def changed_since(self, snapshot: StateSnapshot, observed_commit: str) -> frozenset[str]:
         """Return the units whose observed documents changed between `observed_commit` and the snapshot."""
+        self._access.fetch_earlier([observed_commit])
         return self._access.documents.changed_since(observed_commit, snapshot.observed_commit)
 
     def initialize(self, founder: "InitRequest") -> StateRecord:

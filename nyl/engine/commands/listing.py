@@ -7,8 +7,7 @@ from typing import Any
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.admin.init import recorded_state
-from nyl.engine.context.states import environment_named
+from nyl.engine.context.states import States, environment_named
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.model.graph import dependency_order
 from nyl.engine.model.references import UnitGraph, find_references, unit_edges
@@ -98,7 +97,8 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
 
 def list_units(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedUnit]:
     """List declared and recorded units, or only recorded ones with `revision`. An uninitialized state has none."""
-    return [unit for name in _select(workspace, names) for unit in _units(workspace, name, revision)]
+    states, selected = _batch(workspace, names)
+    return [unit for name in selected for unit in _units(states, name, revision)]
 
 
 def list_outputs(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedOutput]:
@@ -152,15 +152,28 @@ def _select(workspace: Workspace, names: Sequence[str]) -> list[str]:
     ]
 
 
+def _batch(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str]]:
+    """Select environments whose states are fetched together."""
+    states, selected = States(workspace), _select(workspace, names)
+    states.batch(selected)
+    return states, selected
+
+
+def _snapshot(states: States, name: str, revision: str | None) -> StateSnapshot:
+    store = states.store(environment_named(states.workspace, name))
+    return store.read(cached=True) if revision is None else store.read_at(revision)
+
+
 def _snapshots(workspace: Workspace, names: Sequence[str], revision: str | None) -> Iterator[tuple[str, StateSnapshot]]:
-    for name in _select(workspace, names):
-        yield name, recorded_state(workspace, name, revision)[1]
+    states, selected = _batch(workspace, names)
+    for name in selected:
+        yield name, _snapshot(states, name, revision)
 
 
-def _units(workspace: Workspace, name: str, revision: str | None) -> list[ListedUnit]:
-    project = workspace.worktree
+def _units(states: States, name: str, revision: str | None) -> list[ListedUnit]:
+    project = states.workspace.worktree
     declared = {} if revision else project.render(project.environments[name]).units
-    snapshot = _recorded(workspace, name, revision)
+    snapshot = _recorded(states, name, revision)
     desired, observed = (snapshot.desired, snapshot.observed) if snapshot else ({}, {})
     listed = []
     for unit in sorted({*declared, *desired, *observed}):
@@ -193,9 +206,9 @@ def _state(document: DesiredUnit | None) -> str | None:
     return document.lifecycle.value
 
 
-def _recorded(workspace: Workspace, name: str, revision: str | None) -> StateSnapshot | None:
+def _recorded(states: States, name: str, revision: str | None) -> StateSnapshot | None:
     try:
-        return recorded_state(workspace, name, revision)[1]
+        return _snapshot(states, name, revision)
     except NylError as error:
         if error.diagnostic.code is Code.STATE_MISSING and revision is None:
             return None

@@ -177,6 +177,7 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
     """
     workspace.listener(Step(None, "planning"))
     invocation = open_invocation(workspace, request.selection, request.source, concurrency=request.concurrency)
+    invocation.states.batch(invocation.order)
     planning = _Planner(
         invocation,
         request,

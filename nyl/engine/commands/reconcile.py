@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import zip_longest
 
 from nyl.core.diagnostics import NylError
 from nyl.engine.approval.approvers import Approver, ApproverLookup
@@ -25,7 +26,8 @@ from nyl.engine.model.plan_file import ReviewedPlan, read_plan_file
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.model.selection import check_unit_names, units_by_environment
-from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.ownership.declared import has_claims
+from nyl.engine.prepare.environment import PreparedEnvironment, environments_needed
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.reporting.reconcile import Conclusion
@@ -38,6 +40,10 @@ from nyl.engine.run.run import Run
 from nyl.engine.run.survey import resolve_environment
 from nyl.engine.run.transaction import Transaction
 from nyl.git.handing import hand_over
+from nyl.git.remote.remotes import Remote
+from nyl.state.leasing.acquire import prepare_lease
+from nyl.state.leasing.handover import Handover
+from nyl.state.leasing.positions import LeasePush
 from nyl.state.model.snapshot import StateSnapshot
 
 _PROVIDED = frozenset({Result.CURRENT, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, Result.HELD, Result.DRIFTED})
@@ -80,34 +86,33 @@ class _Reconciler:
     preceding: dict[str, UpstreamOutcome] = field(default_factory=dict)
     completed: dict[str, EnvironmentReport] = field(default_factory=dict)
     """The sections of the runs that recorded their results."""
+    _handover: Handover = field(default_factory=Handover)
+    _upcoming: "ReconcileRun | NylError | None" = None
+    """The next environment's run, if the previous run has prepared it."""
 
     def run_all(self, request: ReconcileRequest) -> tuple[EnvironmentReport, ...]:
         """Reconcile every environment, then finish the teardowns that waited for another one."""
         order = self.invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
-        sections = {name: self.run(name, first_pass(request)) for name in order}
+        sections, first = {}, first_pass(request)
+        try:
+            for name, following in zip_longest(order, order[1:]):
+                self._handover.prepare_next = partial(self._next_lease, name, following, first) if following else None
+                sections[name] = self.run(name, first)
+        finally:
+            self._handover.withdraw()
         return tuple((sections | finish_teardowns(self.invocation.states, request, self.completed, self.run)).values())
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
+        upcoming, self._upcoming = self._upcoming, None
         try:
             if self.invocation.workspace.cancelled():
                 raise cancelled_before_start_error(name)
-            prepared = self.invocation.prepare(name)
-            only = self.named[name] if self.named is not None else None
-            if only is not None:
-                check_unit_names(name, only, prepared.units)
-            run = ReconcileRun(
-                self.invocation,
-                request,
-                prepared,
-                only=only,
-                preceding=self.preceding,
-                approvals=approvals_in_scope(self.approvals[name], request),
-                approver=self.approvers.get(name),
-                plan=self.plans.get(name),
-            )
+            if isinstance(upcoming, NylError):
+                raise upcoming
+            run = upcoming or self._prepare(name, request)
             report = run.report()
         except NylError as error:
             self.preceding[name] = UpstreamOutcome.failed(name, error)
@@ -125,6 +130,37 @@ class _Reconciler:
         )
         return report
 
+    def _prepare(self, name: str, request: ReconcileRequest) -> "ReconcileRun":
+        prepared = self.invocation.prepare(name)
+        only = self.named[name] if self.named is not None else None
+        if only is not None:
+            check_unit_names(name, only, prepared.units)
+        return ReconcileRun(
+            self.invocation,
+            request,
+            prepared,
+            only=only,
+            preceding=self.preceding,
+            approvals=approvals_in_scope(self.approvals[name], request),
+            approver=self.approvers.get(name),
+            plan=self.plans.get(name),
+            handover=self._handover,
+        )
+
+    def _next_lease(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:
+        """Prepare the following environment once the current one's work is recorded, if they share a remote."""
+        rendered = self.invocation.rendered
+        if following not in rendered or self.invocation.workspace.cancelled():
+            return None
+        if rendered[current].environment.state.repository != rendered[following].environment.state.repository:
+            return None
+        try:
+            self._upcoming = self._prepare(following, request)
+            return self._upcoming.early_lease()
+        except NylError as error:
+            self._upcoming = error
+            return None
+
 
 class ReconcileRun(Run):
     """Reconciles one prepared environment. `only` lists the units selected with --unit."""
@@ -140,12 +176,20 @@ class ReconcileRun(Run):
         approvals: Approvals,
         approver: Approver | None,
         plan: ReviewedPlan | None = None,
+        handover: Handover | None = None,
     ) -> None:
         workspace, store, source = invocation.workspace, invocation.states.store(prepared.environment), prepared.source
         identity = commit_identity(workspace, invocation.author)
         archive = (source.snapshot.commit,) if source.snapshot else ()
         transaction = Transaction(
-            workspace, store, "reconcile", identity, request.wait_lease, source.commit, archive=archive
+            workspace,
+            store,
+            "reconcile",
+            identity,
+            request.wait_lease,
+            source.commit,
+            archive=archive,
+            handover=handover or Handover(),
         )
         super().__init__(
             invocation, request, transaction, RecordedUnits(workspace, prepared.name, store.access.repository)
@@ -162,9 +206,20 @@ class ReconcileRun(Run):
         self.readable: frozenset[str] = frozenset()
         """The units that have a current receipt, regardless of their results."""
 
+    def early_lease(self) -> LeasePush | None:
+        """Return the push that takes the lease on a remote, unless `report` has work to do before it."""
+        access = self._transaction.store.access
+        if self._request.repeats or self._transaction.archive or not isinstance(access.remote, Remote):
+            return None
+        return prepare_lease(access, self._transaction.request)
+
     def report(self) -> EnvironmentReport:
         """Do the work that needs no lease, then run the environment."""
-        store = self._transaction.store
+        store, states = self._transaction.store, self._invocation.states
+        if any(has_claims(unit.driver) for unit in self._prepared.units.values()):
+            states.batch_all()
+        elif len(self._workspace.worktree.environments) > 1:
+            states.batch(environments_needed(self._workspace, self._prepared.rendered))
         if self._request.repeats:
             # A repeated CI job is probably outdated, so it should not hold the lease while it fetches history.
             snapshot = store.read()

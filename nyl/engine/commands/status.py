@@ -57,6 +57,7 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
     if selection.is_empty:
         selection = Selection(names=tuple(sorted(workspace.worktree.environments)))
     invocation = open_invocation(workspace, selection, SourceChoice())
+    invocation.states.batch(invocation.order)
     sections = tuple(_section(invocation, name, request.revision) for name in invocation.order)
     return Report(ReportKind.STATUS, sections)
 
@@ -84,7 +85,7 @@ def _recorded_section(invocation: Invocation, name: str, revision: str | None) -
     workspace = invocation.workspace
     declared = workspace.worktree.environments[name]
     store = invocation.states.store(declared)
-    snapshot = store.read_at(revision) if revision else store.read()
+    snapshot = store.read_at(revision) if revision else store.read(cached=True)
     store.check_project(snapshot)
     record = snapshot.environment_record
     commit = SourceRemote(workspace).revision(record.source_commit if record else str(workspace.head))

@@ -1,10 +1,14 @@
 """Open the state stores of environments, and identify the runner that writes to them."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 
-from nyl.engine.context.remotes import own_remote
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.names import is_name
+from nyl.engine.context.remotes import SourceRemote, own_remote
 from nyl.engine.context.state_owner import WorkspaceOwner
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.model.events import Step
@@ -21,6 +25,7 @@ from nyl.project.resources import Environment, StateLocation
 from nyl.state.admin.local import check_published
 from nyl.state.model.documents import Data
 from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.storage.fetcher import RefPatterns, StateFetcher
 from nyl.state.store import StateParts, StateStore
 
 _CI_MARKERS = (
@@ -38,6 +43,12 @@ _CI_MARKERS = (
 )
 _CI_URLS = ("CI_JOB_URL", "BUILD_URL", "CIRCLE_BUILD_URL", "BUILDKITE_BUILD_URL", "CODEBUILD_BUILD_URL")
 
+_DEFAULT = StateLocation.usual("*")
+_DEFAULT_REFS = RefPatterns((_DEFAULT.desired_ref, _DEFAULT.observed_ref), (f"{_DEFAULT.coordination_prefix}/*",))
+"""The refs of every state at a default location, whether or not its environment is declared."""
+
+ReadState = tuple[StateStore, StateSnapshot]
+
 
 @dataclass
 class States:
@@ -45,6 +56,54 @@ class States:
 
     workspace: Workspace
     _stores: dict[str, StateStore] = field(default_factory=dict)
+    _batch: frozenset[str] | None = frozenset()
+    """The environments that every fetch includes; None for all, even undeclared ones."""
+    _batch_stores: dict[str, StateStore] = field(default_factory=dict)
+
+    def batch(self, names: Iterable[str]) -> None:
+        """Include these environments in every later fetch from their repository."""
+        self._batch = frozenset(names)
+
+    def batch_all(self) -> None:
+        """Include all environments in every later fetch from their repository, even undeclared ones."""
+        self._batch = None
+
+    def invalidate(self) -> None:
+        """Make the next read fetch again."""
+        self._fetcher.invalidate()
+
+    def read(self, environment: Environment) -> ReadState:
+        """Read a state without its lease, reusing a fetch made since this command's last push.
+
+        An environment outside the batch extends it to all, so that further reads need no fetch.
+        """
+        if self._batch is not None and environment.name not in self._batch:
+            self.batch_all()
+        store = self.store(environment)
+        return store, store.read(cached=True)
+
+    def read_all(self, environments: Iterable[Environment]) -> dict[str, ReadState | NylError]:
+        """Read states like `read`, with at most one fetch per repository. Uninitialized ones are omitted."""
+        self.batch_all()
+        found: dict[str, ReadState | NylError] = {}
+        for environment in environments:
+            try:
+                found[environment.name] = self.read(environment)
+            except NylError as error:
+                if error.diagnostic.code is not Code.STATE_MISSING:
+                    found[environment.name] = error
+        return found
+
+    def undeclared_locations(self) -> dict[str, StateLocation]:
+        """List the default state refs on the remote that belong to no declared environment, by environment name."""
+        declared, remote = self.workspace.worktree.environments, SourceRemote(self.workspace).refs
+        listing = self._fetcher.cached(remote, [_DEFAULT.desired_ref])
+        if listing is None:
+            listing = remote.list(_DEFAULT.desired_ref)
+        refs = listing.keys() - {environment.state.desired_ref for environment in declared.values()}
+        names = {ref.split("/")[-2] for ref in refs} - declared.keys()
+        locations = {name: StateLocation.usual(name) for name in sorted(names) if is_name(name)}
+        return {name: location for name, location in locations.items() if location.desired_ref in refs}
 
     def store(self, environment: Environment) -> StateStore:
         """Open an environment's state at its declared location, or with --local its local copy.
@@ -82,6 +141,22 @@ class States:
         """Open the local copy, or the state itself if it has no remote."""
         return self._local_at(environment.name, environment.state)
 
+    @cached_property
+    def _fetcher(self) -> StateFetcher:
+        return StateFetcher(self.workspace.repository.is_shallow, self._batched_refs)
+
+    def _batched_refs(self, location: StateLocation) -> list[RefPatterns]:
+        """Return the refs of the batched environments that share a location's repository."""
+        if self._batch == frozenset():
+            return []
+        refs = [_DEFAULT_REFS] if self._batch is None and _url(location) is None else []
+        for name, environment in self.workspace.worktree.environments.items():
+            if (self._batch is None or name in self._batch) and _url(environment.state) == _url(location):
+                if name not in self._batch_stores:
+                    self._batch_stores[name] = self.online(environment)
+                refs.append(self._stores.get(name, self._batch_stores[name]).access.patterns())
+        return refs
+
     def _local_at(self, name: str, location: StateLocation) -> StateStore:
         workspace, url = self.workspace, _url(location)
         if url is not None:
@@ -109,6 +184,7 @@ class States:
             on_wait=lambda text: workspace.listener(Step(environment, text)),
             is_local=is_local,
             owner=WorkspaceOwner(workspace, location),
+            fetcher=self._fetcher,
         )
         return StateStore(parts, environment, location)
 

@@ -5,18 +5,13 @@ from contextlib import suppress
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.names import is_name
 from nyl.core.structs import replace
-from nyl.engine.context.remotes import SourceRemote
-from nyl.engine.context.states import States
-from nyl.engine.context.workspace import Workspace
+from nyl.engine.context.states import ReadState, States
 from nyl.engine.ownership.declared import has_claims, static_claims
 from nyl.engine.ownership.rules import Claimant
 from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
-from nyl.project.resources import StateLocation
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
-from nyl.state.store import StateStore
 from nyl.units.claims import ClaimSource
 
 
@@ -54,38 +49,29 @@ def unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Itera
 def other_environments(states: States, own: str) -> Mapping[str, list[Claimant] | NylError]:
     """Read the claims of every other environment, including those on default refs that are no longer declared."""
     declared = states.workspace.worktree.environments
-    found = {name: environment_claimants(states, name) for name in sorted(declared.keys() - {own})}
-    for name, location in undeclared_locations(states.workspace).items():
+    found = states.read_all(declared[name] for name in sorted(declared.keys() - {own}))
+    for name, location in states.undeclared_locations().items():
         try:
-            found[name] = _read(states, name, states.unchecked_at(name, location))
+            store = states.unchecked_at(name, location)
+            found[name] = store, store.read(cached=True)
         except NylError as error:
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
-    return found
-
-
-def undeclared_locations(workspace: Workspace) -> dict[str, StateLocation]:
-    """List the default state refs on the remote that belong to no declared environment, by environment name."""
-    declared = workspace.worktree.environments
-    in_use = {environment.state.desired_ref for environment in declared.values()}
-    refs = SourceRemote(workspace).refs.list("refs/heads/nyl/*").keys() - in_use
-    names = {ref.split("/")[-2] for ref in refs} - declared.keys()
-    locations = {name: StateLocation.usual(name) for name in names if is_name(name)}
-    return {name: location for name, location in locations.items() if location.desired_ref in refs}
+    return {name: _claimants(states, found.get(name)) for name in sorted(found.keys() | declared.keys() - {own})}
 
 
 def environment_claimants(states: States, name: str) -> list[Claimant] | NylError:
-    """Read the claims of a declared environment without its lease, or returns the error that prevents it."""
-    try:
-        return _read(states, name, states.store(states.workspace.worktree.environments[name]))
-    except NylError as error:
-        return [] if error.diagnostic.code is Code.STATE_MISSING else error
+    """Fetch the current claims of a declared environment, or return the error that prevents it."""
+    states.invalidate()
+    return _claimants(states, states.read_all([states.workspace.worktree.environments[name]]).get(name))
 
 
-def _read(states: States, environment: str, store: StateStore) -> list[Claimant]:
-    snapshot = store.read()
-    units = RecordedUnits(states.workspace, environment, store.access.repository)
+def _claimants(states: States, state: ReadState | NylError | None) -> list[Claimant] | NylError:
+    if not isinstance(state, tuple):
+        return state or []
+    store, snapshot = state
+    units = RecordedUnits(states.workspace, snapshot.environment, store.access.repository)
     stored = (
         recorded_claimant(units, document, snapshot.observed.get(name)) for name, document in snapshot.desired.items()
     )

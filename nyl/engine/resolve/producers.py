@@ -168,7 +168,6 @@ class ForeignProducers:
         if name not in self.environments:
             return Unavailable(f"Environment {name} was not found in the working tree")
         try:
-            store = self.states.store(self.environments[name])
-            return store, store.read()
+            return self.states.read(self.environments[name])
         except NylError as error:
             return Unavailable(f"the state of {name} could not be read: {error.diagnostic.message}")

@@ -8,7 +8,6 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.wording import enumerated
 from nyl.engine.context.states import States
-from nyl.engine.ownership.recorded import undeclared_locations
 from nyl.project.resources import Environment
 from nyl.state.model.coordination import stored_location
 from nyl.state.model.documents import StateRecord
@@ -19,7 +18,7 @@ def state_or_empty(states: States, environment: Environment) -> tuple[StateSnaps
     """Read an environment's state, or return an empty one and a warning if it is not initialized."""
     store, name = states.store(environment), environment.name
     try:
-        snapshot = store.read()
+        snapshot = store.read(cached=True)
     except NylError as error:
         if error.diagnostic.code is not Code.STATE_MISSING:
             raise
@@ -38,14 +37,14 @@ def removed_environment_warnings(states: States, deployed: Iterable[str]) -> Ite
     """
     workspace, locations = states.workspace, {}
     with suppress(NylError):  # the environments' own plans report an unavailable remote
-        locations = undeclared_locations(workspace)
+        locations = states.undeclared_locations()
     for commit in filter(None, map(workspace.objects.resolve, (*sorted(deployed), "HEAD^"))):
         with suppress(NylError):
             locations |= {name: before.state for name, before in workspace.project_at(commit).environments.items()}
     for name in sorted(locations.keys() - workspace.worktree.environments.keys()):
         try:
             store = states.unchecked_at(name, locations[name])
-            snapshot = store.read()
+            snapshot = store.read(cached=True)
             store.check_project(snapshot)
         except NylError:
             continue  # for example, the state was deleted or moved, or belongs to another project

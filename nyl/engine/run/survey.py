@@ -89,7 +89,7 @@ def survey_environment(
     """
     workspace, store, source = invocation.workspace, invocation.states.store(prepared.environment), prepared.source
     if snapshot is None:
-        snapshot = store.read()
+        snapshot = store.read(cached=True)
         store.check_project(snapshot)
     warnings = check_source(workspace, prepared, store, snapshot) if planning else ()
     facts = RunFacts(prepared.name, "", source.commit, source.revision, snapshot.desired_commit)

@@ -14,6 +14,7 @@ from nyl.engine.context.states import runner_name
 from nyl.engine.context.workspace import Workspace
 from nyl.git.config import Identity
 from nyl.state.leasing.acquire import RunRequest
+from nyl.state.leasing.handover import Handover
 from nyl.state.leasing.session import Session
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import operation_cancelled
@@ -44,6 +45,7 @@ class Transaction(Struct, frozen=True):
     archive: tuple[str, ...] = ()
     """Commits to keep in the state's history, such as a worktree snapshot."""
     run: str = field(default_factory=new_id)
+    handover: Handover = field(default_factory=Handover)
 
     @property
     def request(self) -> RunRequest:
@@ -60,6 +62,7 @@ class Transaction(Struct, frozen=True):
             imports=self.imports,
             keeps_run_ref=self.keeps_run_ref,
             given_up=self.workspace.cancelled,
+            handover=self.handover,
         )
 
     def take(self, progress: str | None = _TAKING) -> Session:

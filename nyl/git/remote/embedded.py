@@ -47,7 +47,7 @@ class EmbeddedRemote:
         return {ref: trees[ref] for ref in branches if ref in trees}
 
     def fetch(self, *patterns: str) -> dict[str, str]:
-        """Return the matching refs. A pattern is a full ref name or a prefix followed by `*`."""
+        """Return the matching refs. A pattern is a full ref name or contains one `*`."""
         return self.list(*patterns)
 
     def deepen(self, amount: str, *patterns: str) -> dict[str, str]:
@@ -65,7 +65,7 @@ class EmbeddedRemote:
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs."""
         prefixes = [
-            pattern.rpartition("/")[0] if pattern.endswith("*") else pattern
+            pattern.partition("*")[0].rpartition("/")[0] if "*" in pattern else pattern
             for pattern in patterns
             if pattern != "HEAD"
         ]

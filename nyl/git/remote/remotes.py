@@ -109,7 +109,7 @@ class Remote:
     def fetch(self, *patterns: str) -> dict[str, str]:
         """Fetch the matching refs in one round trip and return them. Concurrent fetches do not affect the result.
 
-        A pattern is a full ref name, a prefix followed by `*`, or `HEAD` for the default branch.
+        A pattern is a full ref name, a name with one `*`, or `HEAD` for the default branch.
         """
         return self._fetch(patterns, ())
 
@@ -134,8 +134,7 @@ class Remote:
             options = self._depth_options(1) if tips and not is_boundary_locked(self._repository) else ()
             before = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            wanted = matching(refs, tips).keys() - matching(refs, complete).keys()
-            cut = (boundary(self._repository) - before) & {refs[ref] for ref in refs.keys() - wanted}
+            cut = (boundary(self._repository) - before).intersection(matching(refs, complete).values())
             if cut:
                 deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in cut)
                 self._repository.checked("update-ref", "--stdin", stdin=os.fsencode(deletions))
@@ -191,6 +190,13 @@ class Remote:
         refs = parse_refs(self._query("ls-remote", "--", self._address, *patterns))
         return {ref: oid for ref, oid in matching(refs, patterns or ("*",)).items() if not ref.endswith(_PEELED)}
 
+    def list_commits(self, *patterns: str) -> dict[str, str]:
+        """Like `list`, but map an annotated tag to its target."""
+        peeled = (pattern + _PEELED for pattern in patterns)
+        refs = parse_refs(self._query("ls-remote", "--", self._address, *patterns, *peeled))
+        targets = {ref: refs.get(ref + _PEELED, oid) for ref, oid in refs.items() if not ref.endswith(_PEELED)}
+        return matching(targets, patterns or ("*",))
+
     def default_branch(self) -> str | None:
         """Return the full name of the remote's default branch, if any."""
         for line in self._query("ls-remote", "--symref", "--", self._address, "HEAD").decode().splitlines():
@@ -206,7 +212,7 @@ class Remote:
 
     def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
         # With a glob, a missing ref is pruned instead of causing an error.
-        globs = dict.fromkeys(pattern.rstrip("*") + "*" for pattern in patterns)
+        globs = dict.fromkeys(pattern if "*" in pattern else f"{pattern}*" for pattern in patterns)
         refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
         with preserving_history(self._repository):
             try:
@@ -234,7 +240,7 @@ class Remote:
         return NetworkCommand(command, f"{doing} {self.description}", self._timeout, self._settings)
 
     def _digest(self, patterns: Sequence[str]) -> str:
-        text = "\n".join([self._url, *patterns])
+        text = "\n".join([self._url, *sorted(patterns)])
         return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
 
 

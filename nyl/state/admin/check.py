@@ -184,6 +184,7 @@ def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> C
     Each must have been written by nyl, based on a commit that includes the previous change. That need not be its
     parent, because other environments may share the ref.
     """
+    access.fetch_history(tip)
     order = access.repository.checked("rev-list", "--first-parent", "--reverse", tip).decode().split()
     position = {commit: index for index, commit in enumerate(order)}
     problems = []

@@ -41,6 +41,8 @@ def copy_state(
     """
     _check_distinct(source, target, snapshot)
     sighting, refs = target.look(), target.refs
+    source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
+    target.fetch_history(*sighting.state)
     copied = _is_copy(source, target, sighting, snapshot)
     if not copied:
         if _has_arrived(target, sighting, snapshot):
@@ -65,6 +67,7 @@ def copy_renamed(
     """
     sighting, paths, halves = target.look(), target.paths, _halves(target, snapshot)
     target.check_unclaimed(sighting)
+    source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files = {ref: FileChanges() for ref in target.refs.state}
     rewritten = (desired_files(paths, renamed), observed_files(paths, renamed, snapshot))
     for half, documents in zip(halves, rewritten, strict=True):

@@ -4,18 +4,19 @@ The push result is not trusted. A push can fail after the remote accepted it, or
 the same object. A lease commit contains a random nonce, so a run owns the lease exactly if its commit is on the ref.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from datetime import timedelta
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.clock import Instant
 from nyl.core.ids import new_nonce
 from nyl.core.retry import Backoff, attempts
 from nyl.git.config import Identity
 from nyl.git.updates import PushResult, RefUpdate
+from nyl.state.leasing.handover import Handover
 from nyl.state.leasing.leftovers import Leftovers, leftovers
-from nyl.state.leasing.positions import Grant, Position, withdraw, withdraw_quietly
+from nyl.state.leasing.positions import Grant, LeasePush, Position, withdraw, withdraw_quietly
 from nyl.state.model.coordination import Break, Lease, LeaseState, Run, RunState
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import LeaseAssessment, LeaseAvailability, assess_lease, breaks_of, dead_runs
@@ -62,6 +63,7 @@ class RunRequest(Struct, frozen=True):
     """Whether the operation runs units and so needs a run ref for their results."""
     given_up: Callable[[], bool] = _never_cancelled
     """Returns True once the operation is cancelled."""
+    handover: Handover = field(default_factory=Handover)
 
     def first_lease(self, environment: str, now: Instant, taken_over: tuple[Break, ...]) -> Lease:
         """Return the initial lease."""
@@ -100,6 +102,23 @@ def take(access: StateAccess, request: RunRequest, wait: timedelta | None) -> Gr
     return _Acquisition(access, request, wait).run()
 
 
+def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers | None = None) -> LeasePush:
+    """Write a run's first commits, without pushing them. By default, the lease is expected to be free."""
+    refs, now, replaced = access.refs, access.clock.now(), replaced or Leftovers()
+    lease = request.first_lease(refs.environment, now, breaks_of(replaced.lease))
+    run = request.first_run(refs.environment, now)
+    committer = Committer(request.identity, now)
+    parents = (replaced.commit,) if replaced.commit else ()
+    lease_commit, run_tip = access.writer.write(
+        [committer.lease(lease, parents), committer.first_run(run, request.archive)]
+    )
+    updates = [RefUpdate(refs.lease, lease_commit, replaced.commit), *replaced.tidying]
+    if request.keeps_run_ref:
+        updates += [RefUpdate(ref, run_tip, None) for ref in (refs.run(request.run), refs.signals(request.run))]
+    kept = run_tip if request.keeps_run_ref else None
+    return LeasePush(access, committer, Position(lease, run, lease_commit, run_tip, kept, kept), tuple(updates))
+
+
 class _Acquisition:
     def __init__(self, access: StateAccess, request: RunRequest, wait: timedelta | None) -> None:
         self._access = access
@@ -111,12 +130,14 @@ class _Acquisition:
         next(self._retries)  # The first attempt has no pause.
 
     def run(self) -> Grant:
-        replaced = Leftovers()
+        request, replaced = self._request, Leftovers()
         while True:
-            if self._request.given_up():
-                raise operation_cancelled(self._access.refs.environment, self._request.operation)
-            position, updates = self._prepare_push(replaced)
-            result, sighting = self._push(position, updates)
+            if request.given_up():
+                raise operation_cancelled(self._access.refs.environment, request.operation)
+            push = request.handover.claim(request.run) or prepare_lease(self._access, request, replaced)
+            position = push.position
+            self._runs[request.run] = RunRef(position.run_tip, position.run)
+            result, sighting = self._push(push)
             if sighting.lease == position.lease_commit:
                 grant = self._grant_or_withdraw(position, sighting, replaced)
                 if grant is not None:
@@ -137,12 +158,12 @@ class _Acquisition:
     def _committer(self) -> Committer:
         return Committer(self._request.identity, self._access.clock.now())
 
-    def _push(self, position: Position, updates: Sequence[RefUpdate]) -> tuple[PushResult, RefTips]:
+    def _push(self, push: LeasePush) -> tuple[PushResult, RefTips]:
         """Push and fetch. Withdraw if the outcome cannot be determined."""
         try:
-            return self._access.push(updates, "lease"), self._access.look()
+            return push.result or self._access.push(push.updates, "lease"), self._access.look()
         except BaseException:
-            withdraw_quietly(self._access, self._committer, position, self._runs)
+            withdraw_quietly(self._access, self._committer, push.position, self._runs)
             raise
 
     def _grant_or_withdraw(self, position: Position, sighting: RefTips, replaced: Leftovers) -> Grant | None:
@@ -167,23 +188,6 @@ class _Acquisition:
         if tidying:
             self._access.push(tidying, "tidying")
         return Grant(position, sighting, {run: runs[run] for run in status.dead_runs}, holds, replaced.lease)
-
-    def _prepare_push(self, replaced: Leftovers) -> tuple[Position, list[RefUpdate]]:
-        """Write the first commits and return the intended position with its ref updates."""
-        refs, request, now = self._access.refs, self._request, self._access.clock.now()
-        lease = request.first_lease(refs.environment, now, breaks_of(replaced.lease))
-        run = request.first_run(refs.environment, now)
-        committer = Committer(request.identity, now)
-        parents = (replaced.commit,) if replaced.commit else ()
-        lease_commit, run_tip = self._access.writer.write(
-            [committer.lease(lease, parents), committer.first_run(run, request.archive)]
-        )
-        updates = [RefUpdate(refs.lease, lease_commit, replaced.commit), *replaced.tidying]
-        if request.keeps_run_ref:
-            updates += [RefUpdate(ref, run_tip, None) for ref in (refs.run(request.run), refs.signals(request.run))]
-        self._runs[request.run] = RunRef(run_tip, run)
-        kept = run_tip if request.keeps_run_ref else None
-        return Position(lease, run, lease_commit, run_tip, kept, kept), updates
 
     def _wait_until_available(self, sighting: RefTips) -> Leftovers:
         """Wait until the lease can be taken, and return the refs to replace."""

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.ids import new_nonce
-from nyl.git.updates import RefUpdate
+from nyl.git.updates import PushResult, RefUpdate
 from nyl.state.model.coordination import Lease, Run
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import holder_of, restore_broken_lease
@@ -26,6 +26,17 @@ class Position(Struct, frozen=True):
     """The run's last commit, which is the parent of its next one even if the ref was deleted."""
     run_commit: str | None
     signals_commit: str | None = None
+
+
+class LeasePush(Struct, frozen=True):
+    """The ref updates that take a lease, and the position that they lead to."""
+
+    access: StateAccess
+    committer: Committer
+    position: Position
+    updates: tuple[RefUpdate, ...]
+    result: PushResult | None = None
+    """Set if the remote has already accepted the updates."""
 
 
 class Grant(Struct, frozen=True):

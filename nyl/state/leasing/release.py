@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.git.updates import RefUpdate
+from nyl.state.leasing.handover import Handover
 from nyl.state.leasing.leftovers import Consumed
 from nyl.state.leasing.positions import Grant, Position, lease_after
 from nyl.state.leasing.run_refs import OwnRefs
@@ -46,10 +47,10 @@ class LeaseRelease:
         """The holds known when the transition was pushed."""
         self.done = False
 
-    def leave(self) -> Released:
+    def leave(self, handover: Handover | None = None) -> Released:
         """Release all refs, or none if new holds have arrived."""
         seen = dict(self._own.holds)
-        ended = self._end(self._own.position, None, keep_signals=False)
+        ended = self._end(self._own.position, None, keep_signals=False, handover=handover)
         return Released(_new_holds(seen, self._own.holds), ended=ended)
 
     def abandon(self) -> Released:
@@ -63,14 +64,17 @@ class LeaseRelease:
         self._end(last, last.run_tip, keep_signals=bool(self._own.holds))
         return Released()
 
-    def _end(self, last: Position, run_commit: str | None, keep_signals: bool) -> bool:
+    def _end(
+        self, last: Position, run_commit: str | None, keep_signals: bool, handover: Handover | None = None
+    ) -> bool:
         """Push the final ref updates. Return False if late holds prevented it."""
         own, refusals, sighting = self._own, 0, self._grant.sighting
         seen, leases = dict(own.holds), set[str | None]()
         for _ in range(_TRIES):
             lease = lease_after(self._access, own.committer, own.position, self._grant.runs)
             leases.add(lease)
-            result = self._access.push(self._updates(lease, run_commit, keep_signals, sighting), "release")
+            updates = self._updates(lease, run_commit, keep_signals, sighting)
+            result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own.proves(result):
                 break
             sighting = self._access.look()

@@ -142,7 +142,7 @@ class Session:
         if not ending.landed and not self.lease.taken_over:
             ending.consumed = self._consumed(consumes or Consumption())
         try:
-            released = ending.leave()
+            released = ending.leave(self._request.handover)
             if not released.ended:
                 self.snapshot = self._read_snapshot(self._access.look())
             return released

@@ -1,8 +1,8 @@
 """Low-level access to one environment's state: fetch, push and snapshots."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core import faults
 from nyl.core.clock import Clock
@@ -10,8 +10,11 @@ from nyl.core.structs import replace
 from nyl.git.commits import CommitWriter
 from nyl.git.process import WaitNotice
 from nyl.git.remote.embedded import EmbeddedRemote
+from nyl.git.remote.remotes import Remote
+from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
 from nyl.git.repository import Repository
 from nyl.git.updates import PushResult, RefStore, RefUpdate
+from nyl.git.worktree.snapshots import snapshot_of
 from nyl.state.encoding.codec import Origin, corrupt
 from nyl.state.model.coordination import Lease
 from nyl.state.model.documents import Hold
@@ -23,12 +26,14 @@ from nyl.state.model.snapshot import Evidence, StateSnapshot
 from nyl.state.storage.coordination import CoordinationReader, RefTips
 from nyl.state.storage.errors import (
     checked_out,
+    history_unavailable,
     lease_unavailable,
     not_copied,
     push_refused,
     state_missing,
     state_moved,
 )
+from nyl.state.storage.fetcher import RefPatterns, StateFetcher
 from nyl.state.storage.reader import DocumentReader
 from nyl.state.storage.rewrite_guard import SeenRefs
 
@@ -51,17 +56,47 @@ class StateAccess(Struct, frozen=True):
     on_wait: WaitNotice
     is_local: bool = False
     """Whether the refs are a local copy of a remote's. Commits then get the Nyl-Local trailer."""
+    fetcher: StateFetcher = field(default_factory=StateFetcher)
 
     def look(self) -> RefTips:
-        """Fetch all of the environment's refs."""
-        sighting = RefTips(self.refs, self.remote.fetch(*self.refs.patterns))
+        """Fetch all of the environment's refs. In a shallow clone, the state refs may lack their history."""
+        if isinstance(self.remote, Remote):
+            commits = self.fetcher.fetch(self.remote, self.refs.location, self.patterns())
+        else:
+            commits = self.remote.fetch(*self.refs.patterns)
         faults.point("after look")
-        return sighting
+        return RefTips(self.refs, commits)
+
+    def patterns(self) -> RefPatterns:
+        """Return the refs to fetch. A known state ref needs all its new commits, to show that it was not rewritten."""
+        tips = self.seen.unknown() if self.fetcher.omits_history else ()
+        return RefPatterns(tips, tuple(pattern for pattern in self.refs.patterns if pattern not in tips))
+
+    def fetch_history(self, *tips: str) -> None:
+        """Fetch the entire history of these state commits. Raises NYL-SOURCE-MISSING if it is not available."""
+        if self._is_truncated(tips):
+            self.remote.fetch_depth(FULL_DEPTH, *self.refs.state)
+            if self._is_truncated(tips):
+                raise history_unavailable(self.refs, self.remote.description)
+
+    def fetch_earlier(self, commits: Collection[str]) -> None:
+        """Fetch the given commits of the state's history. One that is still missing is no longer part of it."""
+        if self.repository.is_shallow:
+            missing = set(commits) - stored_parents(self.repository, commits).keys()
+            if missing and not self.remote.fetch_commits(missing, depth=1):
+                self.remote.fetch_depth(FULL_DEPTH, *self.refs.state)
+
+    def _is_truncated(self, tips: Sequence[str]) -> bool:
+        if not tips or not self.repository.is_shallow:
+            return False
+        roots = self.repository.checked("rev-list", "--max-parents=0", *tips).decode().split()
+        return any(stored_parents(self.repository, roots).values())
 
     def push(self, updates: Sequence[RefUpdate], what: str) -> PushResult:
         """Push atomically. `what` labels the fault points before and after the push."""
         faults.point(f"before push of {what}")
         result = self.remote.push(updates)
+        self.fetcher.invalidate()
         faults.point(f"after push of {what}")
         return result
 
@@ -110,6 +145,7 @@ class StateAccess(Struct, frozen=True):
         where = " and ".join(self.refs.state) + (f", directory {self.paths.path}" if self.paths.path else "")
         read = self.snapshot_at(*self.state_commits(sighting), f"on {where} of {self.remote.description}")
         self._check_desired(read)
+        self.fetch_earlier(_worktree_snapshots(read))
         kept = self.coordination.evidence(sighting)
         return replace(read, evidence=Evidence(lambda run: with_stored_names({run: kept[run]}, read)[run], kept))
 
@@ -175,6 +211,12 @@ class StateAccess(Struct, frozen=True):
         if len(absent) == len(self.refs.state):
             return f"was never initialised at {self.remote.description}: it has no {' and no '.join(absent)}"
         return f"is incomplete at {self.remote.description}: {absent[0]} is missing"
+
+
+def _worktree_snapshots(state: StateSnapshot) -> set[str]:
+    """Return the worktree snapshots that a state refers to. They exist only as parents of earlier state commits."""
+    revisions = {document.source_revision for document in state.desired.values()}
+    return {commit for revision in revisions if (commit := snapshot_of(revision))}
 
 
 def merge_holds(holds: Mapping[str, Mapping[str, Hold]]) -> dict[str, Hold]:

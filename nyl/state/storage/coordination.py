@@ -93,6 +93,11 @@ class RefTips(Struct, frozen=True):
         return self.commits.get(ref)
 
     @property
+    def state(self) -> tuple[str, ...]:
+        """The commits of the state refs that exist."""
+        return tuple(self.commits[ref] for ref in self.refs.state if ref in self.commits)
+
+    @property
     def lease(self) -> str | None:
         """The commit of the lease ref."""
         return self.at(self.refs.lease)

@@ -14,6 +14,16 @@ from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.coordination import RefTips, move_command
 
 
+def history_unavailable(refs: StateRefs, remote: str) -> NylError:
+    """Return NYL-SOURCE-MISSING for state history that a shallow clone cannot fetch."""
+    return NylError(
+        Code.SOURCE_MISSING,
+        f"This clone is shallow, and the earlier state history of {refs.environment} is not available from {remote}.",
+        f"fetch it with `nyl state check -e {refs.environment}` without --local, or use a full clone",
+        environment=refs.environment,
+    )
+
+
 def state_missing(refs: StateRefs, what: str) -> NylError:
     """Return the error for an uninitialised state. `what` completes "The state of dev …"."""
     environment = refs.environment

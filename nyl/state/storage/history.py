@@ -7,13 +7,17 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
 from nyl.state.model.commit_message import ENVIRONMENT, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.renames import environment_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
+from nyl.state.storage.errors import history_unavailable
 
 _FIELDS = "%H%x00%at%x00%an <%ae>%x00%B"
+_FIRST_DEPTH = 20
+_DEPTH_FACTOR = 10
 
 
 class TransitionCommit(Struct, frozen=True):
@@ -25,16 +29,36 @@ class TransitionCommit(Struct, frozen=True):
     record: TransitionRecord
 
 
-def transitions(access: StateAccess, tip: str, names: Collection[str] = ()) -> Iterator[TransitionCommit]:
-    """Yield the environment's transitions from `tip`, newest first. `names` adds its previous names."""
-    # Other parents are archives, such as worktree snapshots.
-    log = access.repository.checked("log", "-z", "--first-parent", f"--format={_FIELDS}", tip)
-    parts = log.decode(errors="replace").split("\0")
-    for commit, seconds, author, message in zip(*[iter(parts)] * 4, strict=False):
-        entry = TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, parse_transition(message))
-        if entry.record.trailers.get(ENVIRONMENT) not in (access.refs.environment, *names):
-            continue
-        yield entry
+def walk(access: StateAccess, tip: str, expected: int = _FIRST_DEPTH) -> Iterator[TransitionCommit]:
+    """Yield the commits of a state ref from `tip`, newest first, deepening a shallow clone as they are consumed.
+
+    The first fetch covers `expected` commits; use `islice(walk(access, tip, n), n)` for the last n. The walk ends only
+    at the ref's first commit. Raises NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if history cannot be fetched.
+    """
+    repository, count, depth = access.repository, 0, 0
+    while True:
+        was_shallow = repository.is_shallow
+        # Other parents are archives, such as worktree snapshots.
+        log = repository.checked("log", "-z", "--first-parent", f"--skip={min(count, 1)}", f"--format={_FIELDS}", tip)
+        parts = log.decode(errors="replace").split("\0")
+        for commit, seconds, author, message in zip(*[iter(parts)] * 4, strict=False):
+            yield TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, parse_transition(message))
+            tip, count = commit, count + 1
+        if not was_shallow or not stored_parents(repository, [tip])[tip]:
+            return
+        if depth == FULL_DEPTH:
+            raise history_unavailable(access.refs, access.remote.description)
+        reached = max(count, depth)
+        depth = min(expected if reached < expected else reached * _DEPTH_FACTOR, FULL_DEPTH)
+        access.remote.fetch_depth(depth, *access.refs.state)
+
+
+def transitions(
+    access: StateAccess, tip: str, names: Collection[str] = (), expected: int = _FIRST_DEPTH
+) -> Iterator[TransitionCommit]:
+    """Like `walk`, but yield only the environment's transitions. `names` adds its previous names."""
+    wanted = (access.refs.environment, *names)
+    return (entry for entry in walk(access, tip, expected) if entry.record.trailers.get(ENVIRONMENT) in wanted)
 
 
 def history(
@@ -47,12 +71,15 @@ def history(
     tips = dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit))
     entries: dict[tuple[str, str], TransitionCommit] = {}
     for tip in reversed(tips):
-        for entry in transitions(access, tip, environment_names(snapshot.record)):
-            # A run writes one transition, and another one for holds that arrive meanwhile.
-            entries.setdefault((entry.record.run or entry.commit, entry.record.headline), entry)
-    ordered = sorted(entries.values(), key=lambda entry: entry.at, reverse=True)
-    selected = [entry for entry in ordered if unit is None or _concerns(entry.record, unit)]
-    return selected if limit is None else selected[:limit]
+        found: dict[tuple[str, str], TransitionCommit] = {}
+        for entry in transitions(access, tip, environment_names(snapshot.record), limit or FULL_DEPTH):
+            if unit is None or _concerns(entry.record, unit):
+                # A run writes one transition, and another one for holds that arrive meanwhile.
+                found.setdefault((entry.record.run or entry.commit, entry.record.headline), entry)
+            if len(found) == limit:
+                break
+        entries |= {key: entry for key, entry in found.items() if key not in entries}
+    return sorted(entries.values(), key=lambda entry: entry.at, reverse=True)[:limit]
 
 
 def _concerns(record: TransitionRecord, unit: str) -> bool:
@@ -65,6 +92,7 @@ def read_at(access: StateAccess, sighting: RefTips, revision: str) -> StateSnaps
 
     Raises NYL-SOURCE-MISSING if the revision is not on a state ref.
     """
+    access.fetch_history(*sighting.state)
     commit = access.repository.resolve(revision)
     sides = [ref for ref in access.refs.state if commit and _is_on(access, sighting, ref, commit)]
     if commit is None or not sides:

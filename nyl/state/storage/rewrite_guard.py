@@ -50,6 +50,12 @@ class SeenRefs:
         tips = {ref: self._seen(ref) for ref in self._refs.state}
         return {ref: commit for ref, commit in tips.items() if commit is not None}
 
+    def unknown(self) -> tuple[str, ...]:
+        """Return the state refs that have no local commit to compare a fetched tip with."""
+        unseen = [ref for ref in self._refs.state if self._seen(ref) is None and self._objects.resolve(ref) is None]
+        known = self.last() if unseen else {}
+        return tuple(ref for ref in unseen if ref not in known)
+
     def last(self) -> dict[str, str]:
         """Return the newest tips known without contacting the remote.
 

@@ -1,0 +1,59 @@
+"""Fetch the refs of several environments in one round trip."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec import Struct
+
+from nyl.git.remote.remotes import Remote
+from nyl.git.updates import RefStore, matching
+from nyl.project.resources import StateLocation
+
+
+class RefPatterns(Struct, frozen=True):
+    """The refs to fetch without their history (`tips`) and with it (`complete`)."""
+
+    tips: tuple[str, ...] = ()
+    complete: tuple[str, ...] = ()
+
+
+class _Fetch(Struct, frozen=True):
+    remote: str
+    patterns: tuple[str, ...]
+
+
+@dataclass
+class StateFetcher:
+    """Fetches for the stores of one command, and caches the results until one of them pushes.
+
+    A run pushes when it takes its lease and around every unit, so it never reuses a fetch from before those.
+    """
+
+    omits_history: bool = False
+    """Whether to fetch only the tips of state refs that are new to the repository."""
+    companions: Callable[[StateLocation], Sequence[RefPatterns]] = lambda location: ()
+    """Returns the refs to add to a fetch from a location's repository."""
+    _results: dict[_Fetch, Mapping[str, str]] = field(default_factory=dict)
+
+    def fetch(self, remote: Remote, location: StateLocation, own: RefPatterns) -> dict[str, str]:
+        """Fetch `own` together with its companions, and return the refs that match `own`."""
+        groups = (own, *self.companions(location))
+        tips = sorted({pattern for group in groups for pattern in group.tips})
+        complete = sorted({pattern for group in groups for pattern in group.complete})
+        results, key = self._results, _Fetch(remote.description, (*tips, *complete))
+        refs = remote.fetch_tips(tips, complete) if tips and self.omits_history else remote.fetch(*key.patterns)
+        results.pop(key, None)
+        results[key] = refs
+        return matching(refs, (*own.tips, *own.complete))
+
+    def cached(self, remote: RefStore, patterns: Sequence[str]) -> dict[str, str] | None:
+        """Return the matching refs from the latest fetch that covered all the patterns, if any."""
+        wanted = dict.fromkeys(patterns, "")
+        for fetch, refs in reversed(self._results.copy().items()):
+            if fetch.remote == remote.description and matching(wanted, fetch.patterns) == wanted:
+                return matching(refs, patterns)
+        return None
+
+    def invalidate(self) -> None:
+        """Discard all results, including those of fetches that are still running in other threads."""
+        self._results = {}
