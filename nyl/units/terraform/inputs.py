@@ -97,7 +97,7 @@ def _discover(
         return sorted(inputs.required), sorted(inputs.possible), inputs.full_checkout, warnings
 
     key = [__version__, program, spec, source.directory, project.directory, project.tree.commit]
-    required, possible, full_checkout, warnings = source.tree.memoize("terraform-inputs/1", key, analyze)
+    required, possible, full_checkout, warnings = source.tree.memoize("terraform-inputs/2", key, analyze)
     diagnostics = (
         Diagnostic(Code.INPUT_UNTRACKED, message, fix, Severity.WARNING, location=Location.parse(location))
         for message, fix, location in warnings

@@ -79,6 +79,8 @@ class Scope:
         """Evaluate an attribute of a top-level block, across all of the block's instances."""
         if block is None or name not in block.attributes:
             return ANY
+        if block.attributes[name][0] == "literal":  # the same in every instance
+            return block.attributes[name][1]
         key = (id(block), name)
         if key not in self._values:
             self._values[key] = ANY  # breaks reference cycles

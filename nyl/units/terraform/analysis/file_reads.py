@@ -1,9 +1,11 @@
 """Match the paths in a Terraform configuration against the repository and collect the files they refer to."""
 
 import fnmatch
+import json
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from nyl.core.diagnostics import Location
 from nyl.units.inputs import literal_glob
@@ -101,7 +103,7 @@ class FileReads:
     def decode(self, path: str) -> Value:
         """Return the strings in a committed JSON or YAML file, because they may be paths."""
         located = None if ANY in path else self._locate(path, None)
-        return ANY if located is None else self.tree.parse("terraform-data/1", [located], _decode).get(located, ANY)
+        return ANY if located is None else self.tree.parse("terraform-data/2", [located], _decode).get(located, ANY)
 
     def fileset(self, directory: str, pattern: str, location: Location) -> Value:
         """Add the files that `fileset` matches and return its result."""
@@ -161,12 +163,12 @@ class FileReads:
             tokens = _GLOB_TOKEN.findall(glob)
             shape = "".join(ANY if token in _WILDCARDS or token[0] == "[" else token[-1] for token in tokens)
             start = posixpath.dirname(shape.partition(ANY)[0]) if ANY in shape else shape
-            regex = re.compile("".join(map(_regex, tokens)) + suffix, re.DOTALL)
+            regex = "".join(map(_regex, tokens)) + suffix  # not compiled in advance: most globs have no candidates
             is_recursive = "**" in glob or ANY in glob
             self._matches[glob, suffix] = {
                 path: entries
                 for path, entries in self._walk(start, ())
-                if regex.fullmatch(path)
+                if re.fullmatch(regex, path, re.DOTALL)
                 or (entries[-1] in self.tree.entries.submodules and (is_recursive or path.count("/") < glob.count("/")))
             }
         return self._matches[glob, suffix]
@@ -197,11 +199,13 @@ def _decode(content: bytes) -> Value:
             return [strings(item) for item in value]
         return value if isinstance(value, str) else ANY
 
+    if len(content) > _MAX_DECODED_BYTES:
+        return ANY
+    with suppress(ValueError, RecursionError):  # much faster than parsing JSON as YAML
+        return strings(json.loads(content))
     try:
         # Aliases can expand a small file without bound.
-        if len(content) > _MAX_DECODED_BYTES or any(
-            isinstance(event, yaml.AliasEvent) for event in yaml.parse(content)
-        ):
+        if b"*" in content and any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(content)):
             return ANY
         return strings(yaml.safe_load(content))
     except (yaml.YAMLError, ValueError, RecursionError):

@@ -48,16 +48,20 @@ def either(values: Iterable[Value]) -> Value:
 
 def apply(function: Callable[..., Value], *arguments: Value) -> Value:
     """Call a function with every combination of alternatives. Arguments that it cannot handle yield `ANY`."""
+    if Choice not in map(type, arguments):
+        result = _call_or_any(function, arguments)
+        return either([result]) if isinstance(result, Choice) else result
     choices = [options(argument) for argument in arguments]
     if math.prod(map(len, choices)) > max([_MAX_COMBINATIONS, *map(len, choices)]):
         return ANY
-    results = []
-    for combination in itertools.product(*choices):
-        try:
-            results.append(function(*combination))
-        except (TypeError, ValueError, LookupError):
-            results.append(ANY)
-    return either(results)
+    return either([_call_or_any(function, combination) for combination in itertools.product(*choices)])
+
+
+def _call_or_any(function: Callable[..., Value], arguments: Sequence[Value]) -> Value:
+    try:
+        return function(*arguments)
+    except (TypeError, ValueError, LookupError):
+        return ANY
 
 
 def text(value: Value) -> str:
@@ -93,12 +97,15 @@ def any_element(collection: Value) -> Value:
 
 def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
     """Build a map. A later value replaces an earlier one only if its key is certain."""
-    result: dict[str, Value] = {}
+    candidates: dict[str, list[Value]] = {}
     for key, value in pairs:
         for option in options(key):
             name = text(option) + (ANY if isinstance(key, Choice) else "")
-            result[name] = value if is_known(name) else either([result.get(name, FAILURE), value])
-    return result
+            if is_known(name):
+                candidates[name] = [value]
+            else:
+                candidates.setdefault(name, []).append(value)
+    return {name: values[0] if is_known(name) else either(values) for name, values in candidates.items()}
 
 
 def to_set(collection: Value) -> Value:
@@ -116,7 +123,9 @@ def lookup(collection: Value, key: Value, default: Value = FAILURE) -> Value:
     if isinstance(collection, list):
         return collection[int(name)] if int(name) < len(collection) else default
     if isinstance(collection, dict):
-        return either([collection.get(name, default), *(value for other, value in collection.items() if ANY in other)])
+        exact = collection.get(name, default)
+        uncertain = [value for other, value in collection.items() if ANY in other]
+        return either([exact, *uncertain]) if uncertain else exact
     return FAILURE if collection is None else ANY
 
 
