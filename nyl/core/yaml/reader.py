@@ -54,6 +54,8 @@ class Reader:
         self._on_duplicate = on_duplicate
         self._text_fields = text_fields
         self._keys: list[str] = []
+        self._literal_keys: set[str] = set()
+        """The keys seen so far that the rules leave unchanged."""
         self._alias_bytes = 0
         self._extents: dict[int, tuple[int, int, Any]] = {}
         self._anchors: dict[str, tuple[Any, int]] = {}
@@ -94,7 +96,8 @@ class Reader:
             self._reject(f"it has more than {self._limit:,} expanded nodes", _line(event), "split the file")
         kind = type(event)
         if kind is ScalarEvent:
-            return self._anchored(event, self._count, self._scalar(event, depth))
+            value = self._scalar(event, depth)
+            return value if event.anchor is None else self._anchored(event, self._count, value)
         if kind is AliasEvent:
             return self._aliased(event, depth)
         if depth >= _DEPTH:
@@ -103,7 +106,8 @@ class Reader:
             self._reject_tag(event)
         before = self._count
         if kind is MappingStartEvent:
-            return self._anchored(event, before, self._mapping(parser, depth + 1))
+            mapping = self._mapping(parser, depth + 1)
+            return mapping if event.anchor is None else self._anchored(event, before, mapping)
         items = []
         while type(child := parser.get_event()) is not SequenceEndEvent:
             items.append(self._value(parser, child, depth + 1))
@@ -111,27 +115,31 @@ class Reader:
 
     def _mapping(self, parser: Any, depth: int) -> dict[str, Any]:
         result: dict[str, Any] = {}
-        lines: dict[str, int] = {}
-        merges = self._rules.merges
+        key_events: dict[str, Any] = {}
         while type(event := parser.get_event()) is not MappingEndEvent:
-            if merges and _is_merge(event):
+            is_implicit = type(event) is ScalarEvent and event.implicit[0]
+            if is_implicit and event.value == "<<" and self._rules.merges:
                 merged = self._merged(event, self._value(parser, parser.get_event(), depth))
                 # In YAML, explicit keys always win. kubectl lets a merge override the keys before it.
-                explicit = lines if isinstance(self._rules, StrictRules) else ()
+                explicit = key_events if isinstance(self._rules, StrictRules) else ()
                 result |= {key: value for key, value in merged.items() if key not in explicit}
                 continue
-            key = self._key(parser, event, depth)
-            if key in lines and self._on_duplicate is not None:
+            if is_implicit and event.anchor is None and event.value in self._literal_keys:
+                key = event.value
+                self._count += 1
+            else:
+                key = self._key(parser, event, depth)
+            if key in key_events and self._on_duplicate is not None:
                 self._on_duplicate(key, _line(event) + self._offset)
-            elif key in lines:
-                first, again = lines[key] + self._offset, _line(event) + self._offset
+            elif key in key_events:
+                first, again = _line(key_events[key]) + self._offset, _line(event) + self._offset
                 self._reject(
                     f"duplicate key {key!r} on line {first} and line {again}",
                     _line(event),
                     "remove one of the duplicate keys",
                     malformed=True,
                 )
-            lines[key] = _line(event)
+            key_events[key] = event
             self._keys.append(key)
             result[key] = self._value(parser, parser.get_event(), depth)
             self._keys.pop()
@@ -153,13 +161,15 @@ class Reader:
                 key = self._rules.key(event.value)
             except ScalarRefused as error:
                 self._reject(str(error), _line(event), "write the key in quotes")
+            if key == event.value:
+                self._literal_keys.add(key)
         else:
             key = self._value(parser, event, depth)
         self._count += 1
         if type(key) is not str:
             shown = repr(event.value) if type(event) is ScalarEvent else "a list or mapping"
             self._reject(f"a key must be a string, not {shown}", _line(event), "write the key in quotes")
-        return str(self._anchored(event, self._count, key))
+        return key if event.anchor is None else str(self._anchored(event, self._count, key))
 
     def _scalar(self, event: Any, depth: int) -> Any:
         try:
@@ -178,9 +188,8 @@ class Reader:
         return text not in ("", "null") if is_list_item else loses_spelling(text)
 
     def _anchored(self, event: Any, before: int, value: Any) -> Any:
-        anchor = getattr(event, "anchor", None)
-        if anchor is not None and type(event) is not AliasEvent:
-            self._anchors[anchor] = (value, self._count - before + 1)
+        if event.anchor is not None and type(event) is not AliasEvent:
+            self._anchors[event.anchor] = (value, self._count - before + 1)
         return value
 
     def _aliased(self, event: Any, depth: int) -> Any:
@@ -219,10 +228,6 @@ class Reader:
 
     def _reject(self, reason: str, line: int, fix: str, *, malformed: bool = False) -> NoReturn:
         raise YamlError(Location(self._file, line and line + self._offset), reason, fix, unsupported=not malformed)
-
-
-def _is_merge(event: Any) -> bool:
-    return type(event) is ScalarEvent and event.value == "<<" and bool(event.implicit[0])
 
 
 def _line(event: Any) -> int:

@@ -33,12 +33,13 @@ _ESCAPE = "\ue001"
 _OFFSET = 0xE800 - 0xD800
 """Maps UTF-16 surrogates to private-use characters."""
 _PRIVATE_USE = re.compile("[\ue000-\uefff]")
-_ESCAPED_IN_BLOCK = re.compile(" (?=\n|\\Z)|[\t\ue000-\uefff\U00010000-\U0010ffff]")
+_PRIVATE_USE_RUN = re.compile("[\ue000-\uefff][\ue000-\uefff]*")  # searched much faster than with `+`
+_ESCAPED_IN_BLOCK = re.compile("[\t\ue000-\uefff\U00010000-\U0010ffff]")
 _ESCAPED = re.compile("\ue001([\ue000-\uefff])|([\ue000\ue002])|([\ue800-\uebff])([\uec00-\uefff])")
 
 
 # Safe without quotes: cannot be a number or date in either YAML version, and contains no terminator.
-_PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]|:(?=[^ ])|[ ](?=[^ #]))*", re.ASCII)
+_PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]++|:(?=[^ ])|[ ](?=[^ #]))*+", re.ASCII)
 _RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 # A literal block may start with spaces or blank lines; the emitter adds an indentation indicator.
 _BLOCK_START = re.compile(r"\n* *\S")
@@ -48,6 +49,10 @@ _UNSAFE = re.compile(
 _UNSAFE_BLOCK = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff]")
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
 _WIDE = 1 << 30
+_LONGEST_CACHED = 4096
+_BLOCK_MAPPING = MappingStartEvent(None, None, True, flow_style=False)
+_FLOW_MAPPING = MappingStartEvent(None, None, True, flow_style=True)
+_MAPPING_END = MappingEndEvent()
 
 
 def write(value: Any, literal_blocks: bool = True) -> str:
@@ -69,13 +74,16 @@ def _emit(emit: Any, value: Any, literal_blocks: bool) -> None:
     if kind is str or isinstance(value, str):
         emit(_string(str(value)) if literal_blocks else _key(str(value)))
     elif kind is dict or isinstance(value, Mapping):
-        emit(MappingStartEvent(None, None, True, flow_style=not value))
+        emit(_BLOCK_MAPPING if value else _FLOW_MAPPING)
         for key, item in value.items():
             if not isinstance(key, str):
                 raise TypeError(f"a key must be a string, not {key!r}")
             emit(_cached_key(str(key)))
-            _emit(emit, item, literal_blocks)
-        emit(MappingEndEvent())
+            if literal_blocks and type(item) is str and len(item) <= _LONGEST_CACHED:
+                emit(_cached_string(item))
+            else:
+                _emit(emit, item, literal_blocks)
+        emit(_MAPPING_END)
     elif kind is list or isinstance(value, list | tuple):
         emit(SequenceStartEvent(None, None, True, flow_style=not value))
         for item in value:
@@ -116,6 +124,10 @@ def _string(text: str) -> ScalarEvent:
     return _key(text)
 
 
+_cached_string = lru_cache(maxsize=4096)(_string)
+"""The schemas in CRDs repeat most of their descriptions."""
+
+
 def _quoted(text: str) -> ScalarEvent:
     if _SURROGATE.search(text):
         raise ValueError("a string with a lone surrogate cannot be written")
@@ -130,12 +142,13 @@ def escape_private_use(text: str) -> str:
 
 def escape_block(text: str) -> str:
     """Replace the characters that would prevent a literal block with placeholders."""
-    return _ESCAPED_IN_BLOCK.sub(_escape, text)
+    escaped = _ESCAPED_IN_BLOCK.sub(_escape, text) + "\n"
+    return escaped.replace(" \n", _PLACEHOLDERS[" "] + "\n")[:-1]
 
 
 def restore_placeholders(written: str) -> str:
     """Restore the original characters in the emitter's output."""
-    return written if written.isascii() else _ESCAPED.sub(_unescape, written)
+    return written if written.isascii() else _PRIVATE_USE_RUN.sub(lambda run: _ESCAPED.sub(_unescape, run[0]), written)
 
 
 def _escape(match: re.Match[str]) -> str:

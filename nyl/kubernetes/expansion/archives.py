@@ -5,7 +5,7 @@ import io
 import json
 import tarfile
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
 
@@ -68,9 +68,18 @@ def unpacked(archive: bytes) -> ChartContent:
 
 def packed(content: ChartContent) -> bytes:
     """Pack a chart as a `.tar`. It is uncompressed because compression is not reproducible."""
+    return _tar(sorted(content.files.items()))
+
+
+def packed_subchart(content: ChartContent) -> bytes:
+    """Pack a chart as a `.tgz`, keeping the order of its files, which determines the order of its CRDs."""
+    return zlib.compress(_tar(content.files.items()), 0, wbits=31)
+
+
+def _tar(files: Iterable[tuple[str, bytes]]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as archive:
-        for path, data in sorted(content.files.items()):
+        for path, data in files:
             member = tarfile.TarInfo(f"chart/{path}")
             member.size = len(data)
             archive.addfile(member, io.BytesIO(data))

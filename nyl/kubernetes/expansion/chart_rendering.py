@@ -1,7 +1,7 @@
 """Run `helm template`, cache its output and reject nondeterministic charts.
 
-Rendering twice detects random values, but not timestamps within the same second. Repeat renders therefore replace `now`
-with a past date.
+A chart is rendered once if `template_guards` shows that it calls no nondeterministic function. Otherwise, repeat
+renders detect random values. They replace `now` with a past date, because timestamps are equal within a second.
 """
 
 import hashlib
@@ -10,6 +10,7 @@ import re
 import threading
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,26 +19,21 @@ from msgspec import Struct
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError
-from nyl.kubernetes.expansion.archives import ChartContent, unpacked
+from nyl.kubernetes.expansion.archives import ChartContent, packed_subchart, unpacked
 from nyl.kubernetes.expansion.helm import Helm
+from nyl.kubernetes.expansion.template_guards import HIGH_ENTROPY, LOW_ENTROPY, guard_template
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.model.yaml_reading import strings_in
+from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
-_HIGH_ENTROPY = (
-    "now|ago|date|dateInZone|date_in_zone|htmlDate|htmlDateInZone|unixEpoch|"
-    "randAlpha|randAlphaNum|randAscii|randNumeric|randBytes|uuidv4|"
-    "genPrivateKey|genCA|genCAWithKey|genSelfSignedCert|genSelfSignedCertWithKey|genSignedCert|genSignedCertWithKey|"
-    "htpasswd|bcrypt|encryptAES|getHostByName"
-)
-_LOW_ENTROPY = "keys|values|shuffle|randInt"
-"""Functions with few possible results, so that two renders can match by chance."""
 _ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
 _RENDERINGS = {
-    re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
-    for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
+    re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count for functions, count in ((LOW_ENTROPY, 4), (HIGH_ENTROPY, 1))
 }
 _NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
 _PAST_DATE = '(toDate "2006-01-02 15:04:05" "2001-02-03 04:05:06")'
+_COMPILED = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
+"""Templates and subchart archives. A chart can read all its other files through `.Files`."""
+_DOCUMENTATION = (".md", ".md.gotmpl")
 _PARTS = re.compile(r"^---\n(?=# Source: )", re.MULTILINE)
 _SOURCE = re.compile(r"# Source: (.*)")
 _SHORT_VERSION = re.compile(r"v?\d+\.\d+")
@@ -78,15 +74,34 @@ class ChartRenderer:
         cached = self._outputs.get(key)
         if cached is not None:
             return zlib.decompress(cached)
+        output = self._render_guarded(call)
+        if output is None:
+            output = self._render_repeatedly(call, variants)
+        if not variants:
+            self._outputs.put(key, zlib.compress(output, 1))
+        return output
+
+    def _render_guarded(self, call: ChartCall) -> bytes | None:
+        """Return the output if one render shows that it is deterministic."""
+        guarded = None if any(map(_renderings, strings_in(call.values))) else _guard_chart(call.content)
+        if guarded is None:
+            return None
+        try:
+            return self._template(call, guarded, call.values)
+        except NylError as error:
+            if guarded is call.content or error.diagnostic.code is not Code.CHART_FAILED:
+                raise
+            return None
+
+    def _render_repeatedly(self, call: ChartCall, variants: list[bytes] | None) -> bytes:
         output = self._template(call, call.content, call.values)
-        for _ in range(renderings_to_compare(call.content, call.values)):
-            repeated = self._template(call, backdate_chart(call.content), backdate_values(call.values))
-            if changed := differing_templates(output, repeated):
+        content, values = backdate_chart(call.content), backdate_values(call.values)
+        for _ in range(max(renderings_to_compare(call.content, call.values), 1)):
+            repeated = self._template(call, content, values)
+            if repeated != output and (changed := differing_templates(output, repeated)):
                 if variants is None:
                     raise _unstable(call, changed)
                 variants.append(repeated)
-        if not variants:
-            self._outputs.put(key, zlib.compress(output, 1))
         return output
 
     def _template(self, call: ChartCall, content: ChartContent, values: Mapping[str, Any]) -> bytes:
@@ -162,6 +177,36 @@ def _is_test(manifest: Manifest) -> bool:
 def renderings_to_compare(content: ChartContent, values: Mapping[str, Any]) -> int:
     """Return the number of extra renders needed: 0 unless a template or value uses a nondeterministic function."""
     return max((_renderings(text) for text in (*_template_texts(content), *strings_in(values))), default=0)
+
+
+def _guard_chart(content: ChartContent) -> ChartContent | None:
+    """Guard a chart's templates. Return None if a nondeterministic call is in data, which must not be changed."""
+    files = dict(content.files)
+    for path, data in content.files.items():
+        if not _COMPILED.fullmatch(path):
+            if _data_may_vary(path, data):
+                return None
+        elif (subchart := _subchart(path, data)) is not None:
+            guarded = _guard_chart(subchart)
+            if guarded is None:
+                return None
+            files[path] = data if guarded is subchart else packed_subchart(guarded)
+        elif _is_template(path):
+            text, literals = guard_template(data.decode(errors="surrogateescape"))
+            if any(map(_renderings, literals)):
+                return None
+            files[path] = text.encode(errors="surrogateescape")
+    return content if files == content.files else ChartContent(files)
+
+
+def _data_may_vary(path: str, data: bytes) -> bool:
+    """Check whether a file that `tpl` may render has a nondeterministic call, except in documentation."""
+    if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _renderings(data.decode(errors="replace")):
+        return False
+    if path.endswith("values.yaml"):
+        with suppress(NylError):
+            return any(map(_renderings, strings_in(read_values(data, path))))
+    return True
 
 
 def backdate_chart(content: ChartContent) -> ChartContent:

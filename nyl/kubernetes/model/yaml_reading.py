@@ -40,7 +40,6 @@ _TYPES: dict[str, tuple[type, ...]] = {
 }
 ALIAS_LIMIT = 1_000_000
 """Extra nodes that aliases may add. Without aliases, a file has at most one node per two characters."""
-_LINE_BREAK = re.compile(r"\r\n|[\n\r\x85\u2028\u2029]")
 _SOURCE = "# Source: "
 _VERSION = re.compile(r"[^/\s]+(?:/[^/\s]+)?")
 _TYPE = frozenset({"apiVersion", "kind"})
@@ -66,7 +65,7 @@ def read_manifests(
     A duplicate key is an error unless `on_duplicate` is set: it receives the key and line, and the last value wins.
     Raises NYL-YAML-INVALID, and NYL-MANIFEST-INVALID for an invalid object.
     """
-    lines = _LINE_BREAK.split(text) if _SOURCE in text else None
+    lines = text.splitlines() if _SOURCE in text else None  # valid YAML has the same line breaks as Python
     reader = Reader(file, ALIAS_LIMIT + len(text) // 2, KubectlRules(), first_line - 1, on_duplicate)
     manifests = []
     for index, (value, line) in enumerate(reader.documents(text.encode("utf-8", "surrogatepass"))):

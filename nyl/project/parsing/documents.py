@@ -36,6 +36,7 @@ from nyl.project.records import (
 )
 
 _WIDE_ENCODINGS = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+_API_VERSION = re.compile(rb"""\n[ {"']*+apiVersion["']?\s*:\s*["']?([\w.-]+/[\w.-]+|[\w.-]*nyl\b)""")
 _MENTIONS = (b"gitops.nyl/v1", b"k8s.nyl/v1")
 
 
@@ -224,5 +225,5 @@ def _mentions(data: bytes, groups: frozenset[str]) -> bool:
 
 
 def _foreign_versions(data: bytes) -> tuple[str, ...]:
-    matches = re.findall(rb"""^[ {"']*apiVersion["']?\s*:\s*["']?([\w.-]+/[\w.-]+|[\w.-]*nyl\b)""", data, re.MULTILINE)
+    matches = _API_VERSION.findall(b"\n" + data)
     return tuple(sorted({version.decode() for version in matches}))
