@@ -1,6 +1,6 @@
 """The `nyl plan` command."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 import click
@@ -85,7 +85,7 @@ def command(
     from nyl.engine.model.requests import PlanRequest, Proposal
     from nyl.report.explanations import explaining_only
     from nyl.report.progress import ProgressMode
-    from nyl.report.text import report_text
+    from nyl.report.text import report_chunks
 
     if teardown:
         from nyl.engine.commands.plan_teardown import plan_teardown
@@ -106,8 +106,8 @@ def command(
         preview=preview,
     )
 
-    def as_text(report: "Report") -> str:
-        return report_text(explaining_only(report, explain))
+    def as_text(report: "Report") -> Iterable[str]:
+        return report_chunks(explaining_only(report, explain))
 
     # Always list the snapshot's files, even for a fast plan.
     progress = ProgressMode.PLAIN if source.worktree else ProgressMode.PATIENT

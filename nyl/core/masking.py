@@ -118,12 +118,19 @@ class _SecretSet:
     def _wrappable(self) -> re.Pattern[str]:
         return re.compile("|".join(re.escape(form) for form in self.forms if len(form) >= _WRAPPABLE))
 
+    @cached_property
+    def _compact_forms(self) -> tuple[bytes, ...]:
+        return tuple(_without_whitespace(form) for form in self.forms if len(form) >= _WRAPPABLE)
+
     def mask_wrapped(self, text: str) -> str:
         """Mask long secrets split by newlines and indentation, preserving the line structure."""
+        if not self._compact_forms:
+            return text
+        compact = _without_whitespace(text)
+        if not any(form in compact for form in self._compact_forms):
+            return text
         parts = _WRAP.split(text)
         joined = "".join(parts[::2])
-        if not any(form in joined for form in self.forms if len(form) >= _WRAPPABLE):
-            return text
         spans, offset = deque(match.span() for match in self._wrappable.finditer(joined)), 0
         for index in range(0, len(parts), 2):
             line = parts[index]
@@ -133,6 +140,10 @@ class _SecretSet:
 
     def occur_in(self, text: str) -> bool:
         return any(form in text for form in self.forms)
+
+
+def _without_whitespace(text: str) -> bytes:
+    return text.encode("utf-8", "surrogatepass").translate(None, b" \t\r\n")
 
 
 def _mask_spans(line: str, offset: int, spans: deque[tuple[int, int]]) -> str:

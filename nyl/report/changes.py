@@ -13,7 +13,7 @@ def change_text(unit: UnitReport, address: str) -> str:
     digest = unit.change_digest
     approving = [f"  digest: {digest}  approve with --approve {address}={digest}"] if digest else []
     what = f"the teardown of {unit.unit}" if unit.verdict is Action.TEARDOWN else unit.unit
-    return "\n".join([f"Planned changes for {what}:", *_indented(unit.changes), *approving, ""])
+    return "\n".join([f"Planned changes for {what}:", *_indented(str(unit.changes)), *approving, ""])
 
 
 def _preview_text(unit: UnitReport, preview: Preview) -> str:
@@ -22,7 +22,7 @@ def _preview_text(unit: UnitReport, preview: Preview) -> str:
     inputs = (("assumed", preview.assumed), ("unknown", preview.unknown))
     lines = [f"  {label}: {one_line(name)}" for label, names in inputs for name in names]
     if unit.changes is not None:
-        lines += _indented(unit.changes)
+        lines += _indented(str(unit.changes))
     elif unit.plan_error:
         lines += _indented(f"not previewed: {'some inputs are unknown' if preview.unknown else unit.plan_error}")
     return "\n".join([f"Provisional changes for {unit.unit}:", *lines, ""]) if lines else ""

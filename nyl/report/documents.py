@@ -1,7 +1,7 @@
 """Convert reports to `report.nyl/v1` JSON, as defined in `schemas/`. Fields may be added but never removed."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from nyl.core.diagnostics import Diagnostic
@@ -19,10 +19,11 @@ from nyl.engine.model.results import (
 
 API_VERSION = "report.nyl/v1"
 Document = dict[str, Any]
+_CHUNK_SIZE = 64 * 1024
 
 
 def report_document(report: Report) -> Document:
-    """Return a report's JSON document."""
+    """Return a report's JSON document, for `json_text` or `json_chunks`."""
     document: Document = {
         "apiVersion": API_VERSION,
         "kind": report.kind.value,
@@ -57,8 +58,19 @@ def _diagnostic_document(diagnostic: Diagnostic) -> Document:
 
 def json_text(value: Any) -> str:
     """Serialize as locale-independent ASCII JSON, escaping CI log commands such as `##[group]`."""
-    text = json.dumps(value, indent=2, ensure_ascii=True, default=str)
-    return text.replace("##", "#\\u0023") + "\n"
+    return "".join(json_chunks(value))
+
+
+def json_chunks(value: Any) -> Iterator[str]:
+    """Yield `json_text` in pieces, loading one spooled text at a time."""
+    tokens, size = list[str](), 0
+    for token in json.JSONEncoder(indent=2, default=str).iterencode(value):
+        tokens.append(token.replace("##", "#\\u0023"))
+        size += len(token)
+        if size >= _CHUNK_SIZE:
+            yield "".join(tokens)
+            tokens, size = [], 0
+    yield "".join(tokens) + "\n"
 
 
 def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:

@@ -18,6 +18,8 @@ from nyl.report.progress_lines import elapsed, event_lines
 from nyl.report.work import Work
 
 _REDRAW_SECONDS = 0.125
+_MAX_BUFFERED = 256 * 1024
+"""In characters. Beyond this, a tool waits for the terminal."""
 _SHOWN_UNITS = 8
 _BAR_WIDTH = 30
 
@@ -34,7 +36,9 @@ class LiveProgress:
         self._work = Work()
         self._started = clock.monotonic()
         self._lines: list[str] = []
+        self._buffered = 0
         self._lock = threading.Lock()
+        self._flush_lock = threading.Lock()
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._redraw, name="nyl-progress", daemon=True)
         console = _NonExitingConsole(file=stream, markup=False, highlight=False, emoji=False, force_terminal=True)
@@ -68,7 +72,12 @@ class LiveProgress:
         with self._lock:
             self._work.note(event, self._clock.monotonic())
             if self._is_logged(event):
-                self._lines.extend(event_lines(event))
+                lines = event_lines(event)
+                self._lines += lines
+                self._buffered += sum(map(len, lines))
+        if self._buffered > _MAX_BUFFERED:
+            with suppress(OSError, ValueError):
+                self._flush()
 
     def _redraw(self) -> None:
         with suppress(OSError, ValueError):  # continue without progress if the terminal closes
@@ -77,10 +86,11 @@ class LiveProgress:
                 self._live.refresh()
 
     def _flush(self) -> None:
-        with self._lock:
-            lines, self._lines = self._lines, []
-        if lines:
-            self._live.console.print(Text("\n".join(lines)), soft_wrap=True)
+        with self._flush_lock:
+            with self._lock:
+                lines, self._lines, self._buffered = self._lines, [], 0
+            if lines:
+                self._live.console.print(Text("\n".join(lines)), soft_wrap=True)
 
     def _is_logged(self, event: Event) -> bool:
         return isinstance(event, UnitStarted | UnitEnded | Step) or (

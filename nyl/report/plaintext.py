@@ -13,6 +13,7 @@ _UNSAFE = re.compile(
     r"|(?<=#)#(?=\[|vso\[)"  # commands of CI systems
 )
 _COMMAND = re.compile(r"^(\s*):(?=:)")
+_PRINTABLE_LINES = b"\n" + bytes(range(0x20, 0x7F))
 _NAMED = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 
@@ -25,12 +26,14 @@ def one_line(text: str) -> str:
 
 def lines(text: str) -> list[str]:
     """Split text into escaped lines, replacing tabs with spaces."""
+    if text.isascii() and "##" not in text and not text.encode().translate(None, _PRINTABLE_LINES):
+        return text.splitlines()
     return [one_line(line.replace("\t", " ")) for line in text.splitlines()]
 
 
 def inert_lines(text: str) -> list[str]:
     """Split like `lines` and also escape a leading `::`, for lines printed without a prefix."""
-    return [_COMMAND.sub(r"\1\\x3a", line) for line in lines(text)]
+    return [_COMMAND.sub(r"\1\\x3a", line) if "::" in line else line for line in lines(text)]
 
 
 def _escape(match: re.Match[str]) -> str:

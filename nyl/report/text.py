@@ -1,6 +1,7 @@
 """Format reports as human-readable text."""
 
 import json
+from collections.abc import Iterator
 from typing import Any
 
 from nyl.core.codes import Code
@@ -27,13 +28,18 @@ _WORK_DONE = (Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.REMOVED
 
 def report_text(report: Report) -> str:
     """Format a report without its diagnostics, which go to stderr. The result may be empty."""
+    return "".join(report_chunks(report))
+
+
+def report_chunks(report: Report) -> Iterator[str]:
+    """Yield `report_text` in pieces, loading one unit's plan at a time."""
     match report.kind:
         case ReportKind.OPERATION:
-            return _operation(report)
+            yield _operation(report)
         case ReportKind.VALIDATE:
-            return _validation(report)
+            yield _validation(report)
         case _:
-            return _sections(report)
+            yield from _sections(report)
 
 
 def overview_text(report: Report) -> str:
@@ -47,20 +53,22 @@ def overview_text(report: Report) -> str:
     return table(("ENVIRONMENT", "STATE", "UNITS", "SOURCE"), rows)
 
 
-def _sections(report: Report) -> str:
+def _sections(report: Report) -> Iterator[str]:
     several = len(report.environments) > 1
-    blocks = [(section, _section(section, report.kind, several=several)) for section in report.environments]
-    if len(blocks) == 1:
-        return blocks[0][1]
-    return "\n".join(f"Environment {section.environment}\n\n{text or _NO_RESULT}" for section, text in blocks)
+    for index, section in enumerate(report.environments):
+        if several:
+            yield ("\n" if index else "") + f"Environment {section.environment}\n\n"
+        paragraphs = filter(None, _paragraphs(section, report.kind, several=several))
+        yield next(paragraphs, _NO_RESULT if several else "")
+        yield from (f"\n{paragraph}" for paragraph in paragraphs)
 
 
-def _section(section: EnvironmentReport, kind: ReportKind, *, several: bool) -> str:
-    parts = [leaving_text(section.environment, section.leaving), _units(section, kind), _commits(section, kind)]
+def _paragraphs(section: EnvironmentReport, kind: ReportKind, *, several: bool) -> Iterator[str]:
+    yield from (leaving_text(section.environment, section.leaving), _units(section, kind), _commits(section, kind))
     prefix = f"{section.environment}/" if several else ""
     for unit in section.units:
-        parts += [explanation_text(unit), change_text(unit, f"{prefix}{unit.unit}")]
-    return "\n".join(part for part in parts if part)
+        yield explanation_text(unit)
+        yield change_text(unit, f"{prefix}{unit.unit}")
 
 
 def _units(section: EnvironmentReport, kind: ReportKind) -> str:

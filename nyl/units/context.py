@@ -91,11 +91,13 @@ class UnitContext:
         cwd: Path | None = None,
         capture_stdout: bool = False,
         translate: Callable[[bytes], str | None] | None = None,
+        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         """Run a tool. See `ExecutionContext.run`."""
         lines = LastLines(self.sink)
         translated = None if translate is None or capture_stdout else TranslatedStream(translate, lines, self.masker)
-        return self._run(NativeCommand(argv, variables or {}, cwd), lines, translated, capture_stdout=capture_stdout)
+        command = NativeCommand(argv, variables or {}, cwd)
+        return self._run(command, lines, translated, capture_stdout=capture_stdout, capture_filter=capture_filter)
 
     def run_native(self, command: NativeCommand, write: Callable[[str], None]) -> ToolResult:
         """Run a command for `nyl exec`, streaming its masked stdout to `write` separately from stderr."""
@@ -128,6 +130,7 @@ class UnitContext:
         stdout: MaskedStream | TranslatedStream | None,
         *,
         capture_stdout: bool = False,
+        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         from nyl.core.process.supervision import ToolCall
         from nyl.core.process.tools import run_tool
@@ -143,6 +146,7 @@ class UnitContext:
             grace=self.grace,
             capture_stdout=capture_stdout,
             stdout=None if stdout is None else stdout.feed,
+            capture_filter=capture_filter,
         )
         result = run_tool(call)
         for stream in (transcript, stdout):

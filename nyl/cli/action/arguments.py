@@ -9,6 +9,7 @@ from msgspec import Struct
 from nyl.cli.action.inputs import ActionInputs, Operation
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.engine.model.plan_file import read_report_file
 from nyl.engine.model.results import Action
 
 WRITING = (Operation.RECONCILE, Operation.TEARDOWN, Operation.VERIFY)
@@ -54,7 +55,8 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
 def plan_approvals(inputs: ActionInputs) -> tuple[str, ...]:
     """Return approvals for the plan file's waiting units and allowed teardowns. Raises NYL-ACTION-INPUT."""
     try:
-        sections = json.loads(Path(inputs.plan_file).read_bytes())["environments"]
+        content, _ = read_report_file(Path(inputs.plan_file))
+        sections = json.loads(content)["environments"]
         return tuple(
             f"{environment}/{name}" + (f"={unit['changeDigest']}" if "changeDigest" in unit else "")
             for environment, section in sections.items()

@@ -20,12 +20,14 @@ from nyl.cli.streams import write_out
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.engine.model.plan_file import read_report_file
 from nyl.engine.model.results import Report, ReportKind
 from nyl.github.annotations import annotations
 from nyl.github.commands import workflow_command
 from nyl.github.marker import BODY_LIMIT, marker
 from nyl.github.outputs import write_outputs
 from nyl.github.summary import add_to_summary
+from nyl.report.documents import Document
 from nyl.report.markdown.plan_record import PlanRecord, plan_record, with_record
 from nyl.report.written_report import WrittenReport, written_report
 
@@ -42,13 +44,15 @@ class _StepReport(Struct, frozen=True):
 def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surroundings) -> Exit:
     """Publish a command's report and return its exit code, which `fail-on-unplanned` may turn into an error."""
     bare = _bare_summary(inputs.operation.value, exit)
-    step = _StepReport(exit, _read(files.json), _text(files.markdown) or bare, _text(files.summary) or bare)
+    document = _read(files.json)
+    report = written_report(document) if document else WrittenReport()
+    step = _StepReport(exit, report, _text(files.markdown) or bare, _text(files.summary) or bare)
     if inputs.stages and exit is Exit.OK:
         from nyl.cli.action.stages import project_stages
 
         step = replace(step, stages=project_stages(inputs.stages, step.report.environments, around))
-    if inputs.operation is Operation.PLAN and files.json.is_file():
-        step = _record_or_compare(inputs, step, plan_record(json.loads(files.json.read_bytes())), around)
+    if inputs.operation is Operation.PLAN and document:
+        step = _record_or_compare(inputs, step, plan_record(document), around)
     checks_unplanned = inputs.fail_on_unplanned and exit in (Exit.OK, Exit.WAITING)
     if checks_unplanned and (error := unplanned_error(step.report.unplanned, around.environ)):
         report = replace(step.report, diagnostics=(*step.report.diagnostics, error))
@@ -96,9 +100,9 @@ def publish_refusal(error: NylError, environ: Mapping[str, str]) -> Exit:
     return exit_code
 
 
-def _read(file: Path) -> WrittenReport:
-    """Read a report, or return an empty one if the command failed before writing it."""
-    return written_report(json.loads(file.read_bytes())) if file.is_file() else WrittenReport()
+def _read(file: Path) -> Document | None:
+    """Read a report, or return None if the command failed before writing it."""
+    return json.loads(read_report_file(file)[0]) if file.is_file() else None
 
 
 def _text(file: Path) -> str:

@@ -16,14 +16,15 @@ from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.model.selection import select_environments
 from nyl.report.diagnostics import diagnostics_text
 from nyl.report.pushes import leaving_line
-from nyl.report.text import report_text
+from nyl.report.text import report_chunks
 
 
 def show_plan(around: Surroundings, root: Path, checked: CheckedProject) -> Exit:
     """Print a pushed project's plans to stderr. Fail only for leaving units with `hooks.block_on_leaving`."""
     hooks = checked.config.hooks
     report = _plan(around, root, checked)
-    write_err(report_text(report))
+    for chunk in report_chunks(report):
+        write_err(chunk)
     warnings = [replace(diagnostic, severity=Severity.WARNING) for diagnostic in report.all_diagnostics]
     write_err(diagnostics_text(warnings))
     leaving = sorted(

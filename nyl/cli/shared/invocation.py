@@ -1,6 +1,6 @@
 """Run an operation in the workspace, with progress, error handling and a report."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -19,7 +19,7 @@ from nyl.engine.model.events import Event, Listener
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.report.plain_progress import Arrangement
 from nyl.report.progress import Progress, ProgressMode, progress_view
-from nyl.report.text import report_text
+from nyl.report.text import report_chunks
 
 if TYPE_CHECKING:
     from nyl.core.process.cancellation import CancellationToken
@@ -33,7 +33,7 @@ class View(Struct, frozen=True):
     targets: Sequence[Target] = ()
     progress: ProgressMode = ProgressMode.PATIENT
     unit_output: bool = True
-    as_text: Callable[[Report], str] = report_text
+    as_text: Callable[[Report], str | Iterable[str]] = report_chunks
     write: Callable[[str], None] = write_out
     environment: str | None = None
     """The environment to report errors under."""

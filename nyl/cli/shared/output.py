@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from types import MappingProxyType
@@ -18,9 +18,9 @@ from nyl.core.files import write_atomically
 from nyl.core.structs import replace
 from nyl.engine.model.results import Report
 from nyl.report.diagnostics import diagnostics_text
-from nyl.report.documents import json_text, report_document
+from nyl.report.documents import json_chunks, report_document
 from nyl.report.terminal import formatting_for
-from nyl.report.text import report_text
+from nyl.report.text import report_chunks
 
 _NO_VARIABLES: Mapping[str, str] = MappingProxyType({})
 
@@ -55,7 +55,7 @@ def emit(
     targets: Sequence[Target] = (),
     *,
     heard: Sequence[Diagnostic] = (),
-    as_text: Callable[[Report], str] = report_text,
+    as_text: Callable[[Report], str | Iterable[str]] = report_chunks,
     write: Callable[[str], None] = write_out,
     environ: Mapping[str, str] = _NO_VARIABLES,
 ) -> Exit:
@@ -69,18 +69,21 @@ def emit(
     qualified = len(report.environments) > 1
     variables = environment_variables()
     with formatting_for(sys.stderr if write is write_err else sys.stdout, variables):
-        text = json_text(report_document(report)) if form is Form.JSON else as_text(report)
-    try:
-        write(text)
-        unwritable: tuple[Diagnostic, ...] = ()
-    except NylError as error:
-        unwritable = error.diagnostics
+        text = json_chunks(report_document(report)) if form is Form.JSON else as_text(report)
+        has_text = False
+        try:
+            for chunk in [text] if isinstance(text, str) else text:
+                has_text |= bool(chunk)
+                write(chunk)
+            unwritable: tuple[Diagnostic, ...] = ()
+        except NylError as error:
+            unwritable = error.diagnostics
     with formatting_for(sys.stderr, variables):
         messages = diagnostics_text(
             map(_for_display, (*report.all_diagnostics, *heard, *unwritable)), qualified=qualified
         )
     if messages:
-        write_err(("\n" if text and form is Form.TEXT else "") + messages)
+        write_err(("\n" if has_text and form is Form.TEXT else "") + messages)
     return worst([report.exit, *(diagnostic.code.exit for diagnostic in unwritable)])
 
 
@@ -101,27 +104,28 @@ def check_targets(targets: Sequence[Target]) -> None:
 def _write_target(report: Report, target: Target, environ: Mapping[str, str]) -> Report:
     """Write a report file and return the report, with a diagnostic added on failure."""
     try:
-        _write_file(target.path, _target_text(report, target.form, environ))
+        _write_file(target.path, _target_chunks(report, target.form, environ))
     except OSError as error:
         problem = _unwritable(target, error.strerror or str(error))
         return replace(report, diagnostics=(*report.diagnostics, *problem.diagnostics))
     return report
 
 
-def _target_text(report: Report, form: TargetForm, environ: Mapping[str, str]) -> str:
+def _target_chunks(report: Report, form: TargetForm, environ: Mapping[str, str]) -> Iterable[str]:
     if form is TargetForm.JSON:
-        return json_text(report_document(report))
+        return json_chunks(report_document(report))
     from nyl.cli.shared.markdown import comment_in, summary_in
 
-    return comment_in(environ, report) if form is TargetForm.MARKDOWN else summary_in(environ, report)
+    return [comment_in(environ, report) if form is TargetForm.MARKDOWN else summary_in(environ, report)]
 
 
-def _write_file(path: Path, text: str) -> None:
+def _write_file(path: Path, chunks: Iterable[str]) -> None:
     """Replace a file atomically, or write directly to a device or pipe."""
     if path.exists() and not path.is_file():
-        path.write_text(text, encoding="utf-8")
+        with path.open("w", encoding="utf-8") as file:
+            file.writelines(chunks)
     else:
-        write_atomically(path, text.encode())
+        write_atomically(path, map(str.encode, chunks))
 
 
 def _unwritable(target: Target, reason: str) -> NylError:

@@ -1,5 +1,6 @@
 """Supervise a child process until it and its process group have exited."""
 
+import io
 import os
 import select
 import signal
@@ -45,6 +46,8 @@ class ToolCall(Struct, frozen=True):
     stdin: bytes = b""
     stdout: Callable[[bytes], None] | None = None
     """If set, receives stdout separately from stderr."""
+    capture_filter: Callable[[bytes], bytes] | None = None
+    """If set, receives each chunk of captured stdout and returns the bytes to keep."""
 
 
 class Supervision:
@@ -55,7 +58,7 @@ class Supervision:
         self._call = call
         self._poller = select.poll()
         self._streams: dict[int, Callable[[bytes], None]] = {}
-        self._captured = bytearray()
+        self._captured = io.BytesIO()
         self._truncated = False
         self._timed_out = False
         self._cancelled = False
@@ -84,7 +87,7 @@ class Supervision:
             signal=number,
             timed_out=self._timed_out,
             cancelled=self._cancelled,
-            stdout=bytes(self._captured),
+            stdout=self._captured.getvalue(),
             truncated=self._truncated,
         )
 
@@ -94,8 +97,10 @@ class Supervision:
         self._poller.register(stream, select.POLLIN)
 
     def _capture(self, data: bytes) -> None:
-        room = MAX_CAPTURED_BYTES - len(self._captured)
-        self._captured += data[:room]
+        if self._call.capture_filter is not None:
+            data = self._call.capture_filter(data)
+        room = MAX_CAPTURED_BYTES - self._captured.tell()
+        self._captured.write(data[:room])
         self._truncated |= len(data) > room
 
     def _poll_timeout_ms(self) -> int | None:

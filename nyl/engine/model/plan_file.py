@@ -1,5 +1,6 @@
 """Read the output of `nyl plan -o json` for `nyl reconcile --plan`."""
 
+import hashlib
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -7,13 +8,15 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Struct
 
-from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import Action
 from nyl.units.outcomes import ResourceChange
 
 _Digest = Annotated[str, msgspec.Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
+_FIRST_LINES = b'{\n  "apiVersion"'
+_PLAN_TEXT = b'          "changes": '
+"""Starts the line with a unit's plan text in a report that begins with `_FIRST_LINES`."""
 
 
 class _Preview(Struct, frozen=True, rename="camel"):
@@ -52,6 +55,29 @@ class ReviewedPlan(Struct, frozen=True):
     units: Mapping[str, ReviewedUnit]
 
 
+def read_report_file(file: Path) -> tuple[bytes, str]:
+    """Return a JSON report with its plan texts emptied, and the digest of the whole file. Raises OSError.
+
+    A report that was reformatted is returned unchanged.
+    """
+    content, digest = bytearray(), hashlib.sha256()
+    with file.open("rb") as lines:
+        for line in lines:
+            digest.update(line)
+            is_plan_text = line.startswith(_PLAN_TEXT) and content.startswith(_FIRST_LINES)
+            content += _without_text(line) if is_plan_text else line
+    return bytes(content), f"sha256:{digest.hexdigest()}"
+
+
+def _without_text(line: bytes) -> bytes:
+    end = line.rfind(b'"') + 1
+    try:
+        msgspec.json.decode(line[len(_PLAN_TEXT) : end], type=str)
+    except (msgspec.DecodeError, ValueError):
+        return line
+    return _PLAN_TEXT + b'""' + line[end:]
+
+
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
     """Return each environment's plan. Raises NYL-USAGE unless the file has this project's plans for all of them."""
     names = tuple(environments)
@@ -62,7 +88,7 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
         return NylError(Code.USAGE, f"The plan file {file} {problem}.", fix)
 
     try:
-        content = file.read_bytes()
+        content, digest = read_report_file(file)
         sections = msgspec.json.decode(content, type=_Document).environments
     except OSError as error:
         raise invalid(f"cannot be read: {error.strerror}") from error
@@ -75,4 +101,4 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
             raise invalid(f"has no usable plan for {name}: planning failed, or used --teardown or an older nyl")
         if sections[name].project != project:
             raise invalid("belongs to another project")
-    return {name: ReviewedPlan(digest_bytes(content), sections[name].units) for name in names}
+    return {name: ReviewedPlan(digest, sections[name].units) for name in names}

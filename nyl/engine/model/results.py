@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
+from nyl.core.spool import SpooledText
 from nyl.engine.model.references import UnitGraph
 from nyl.project.units import ApprovalPolicy
 from nyl.units.outcomes import ResourceChange
@@ -140,8 +141,8 @@ class UnitReport(Struct, frozen=True):
     explanation: "Explanation | None" = None
     change_digest: str | None = None
     """The planned change's digest, for `--approve unit=digest`."""
-    changes: str | None = None
-    """The masked plan text; None if the kind cannot plan."""
+    changes: str | SpooledText | None = None
+    """The masked plan text, to be read with `str()`; None if the kind cannot plan."""
     unsafe: bool = False
     """Whether a rerun requires approval. Used only for warnings."""
     forced: bool = False

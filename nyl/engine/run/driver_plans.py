@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.spool import SpooledText
 from nyl.core.structs import replace
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.deletion.decision import TeardownStatus
@@ -26,7 +27,7 @@ from nyl.engine.rules.review import destruction_reason
 from nyl.engine.run.survey import Survey
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import Capability
-from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
+from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
 
 if TYPE_CHECKING:  # an empty plan does not import these
     from nyl.engine.execution.executor import UnitExecutor
@@ -53,11 +54,23 @@ class Plannable(Struct, frozen=True):
     request_claims: Callable[[ClaimGuard], object] | None = None
 
 
+class SpooledPlan(Struct, frozen=True):
+    """A plan whose text was moved out of memory."""
+
+    without_text: Planned
+    text: SpooledText
+
+
+def load_plan(plan: Planned | SpooledPlan) -> Planned:
+    """Return a plan with its text in memory."""
+    return replace(plan.without_text, text=str(plan.text)) if isinstance(plan, SpooledPlan) else plan
+
+
 class DriverPlans(Struct, frozen=True):
     """The drivers' plans and warnings for one environment."""
 
     environment: str
-    outcomes: Mapping[str, PlanOutcome] = {}
+    outcomes: Mapping[str, PlanOutcome | SpooledPlan] = {}
     warnings: tuple[Diagnostic, ...] = ()
 
     def shown(self, unit: UnitReport) -> UnitReport:
@@ -68,15 +81,16 @@ class DriverPlans(Struct, frozen=True):
         if isinstance(outcome, Failed):
             detail = "; ".join(part for part in (unit.detail, _unplanned(outcome)) if part)
             return replace(unit, detail=detail, plan_error=outcome.full_message)
+        planned = load_plan(outcome)
         conditional = unit.verdict is Action.EXECUTE and unit.approval is not None and unit.approval.destructive_only
-        if conditional and (why := destruction_reason(outcome)):
+        if conditional and (why := destruction_reason(planned)):
             unit = replace(unit, verdict=Action.AWAIT_APPROVAL, reason=f"{unit.reason}; {why}")
         return replace(
             unit,
             changes=outcome.text,
-            change_digest=outcome.digest,
-            destructions=outcome.destructions,
-            resources=outcome.resources,
+            change_digest=planned.digest,
+            destructions=planned.destructions,
+            resources=planned.resources,
         )
 
     @property
@@ -136,7 +150,7 @@ def run_driver_plans(
     return DriverPlans(environment, {**outcomes, **failed}, tuple(executor.warnings))
 
 
-def plan_in_slots(executor: "UnitExecutor", changes: Mapping[str, Plannable]) -> dict[str, PlanOutcome]:
+def plan_in_slots(executor: "UnitExecutor", changes: Mapping[str, Plannable]) -> dict[str, PlanOutcome | SpooledPlan]:
     """Run plans in parallel with an open executor. Raises NYL-RUN-CANCELLED."""
     workspace = executor.invocation.workspace
     for change in changes.values():
@@ -190,11 +204,14 @@ def _needs_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedU
     return plans and (repair_of(observed) is not None or not is_in_progress(document))
 
 
-def _plan_unit(workspace: Workspace, executor: "UnitExecutor", change: Plannable) -> PlanOutcome:
+def _plan_unit(workspace: Workspace, executor: "UnitExecutor", change: Plannable) -> PlanOutcome | SpooledPlan:
     if workspace.cancelled():
         return Failed(FailureCategory.START, True, "the plan was cancelled")
     workspace.progress(executor.environment, f"planning {change.unit.name}")
-    return executor.work(change.unit, change.place, change.plan, spec=change.spec)
+    outcome = executor.work(change.unit, change.place, change.plan, spec=change.spec)
+    if isinstance(outcome, Planned) and isinstance(text := executor.invocation.spool.store(outcome.text), SpooledText):
+        return SpooledPlan(replace(outcome, text=""), text)
+    return outcome
 
 
 def _unplanned(failed: Failed) -> str:

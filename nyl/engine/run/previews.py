@@ -24,7 +24,14 @@ from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluat
 from nyl.engine.rules.drift import drift_of
 from nyl.engine.rules.execution_key import execution_key, with_dependency_keys
 from nyl.engine.rules.repairs import repair_of
-from nyl.engine.run.driver_plans import DriverPlans, Plannable, plan_in_slots, plannable_execution
+from nyl.engine.run.driver_plans import (
+    DriverPlans,
+    Plannable,
+    SpooledPlan,
+    load_plan,
+    plan_in_slots,
+    plannable_execution,
+)
 from nyl.engine.run.own_inputs import OwnInputs
 from nyl.engine.run.survey import Survey, own_inputs
 from nyl.project.resources import DriftRepair
@@ -116,10 +123,11 @@ class Previews:
             if isinstance(outcome, Failed):
                 self._fail(name, outcome)
                 continue
-            self._update(name, changes=outcome.text, resources=outcome.resources, destructions=outcome.destructions)
+            planned = load_plan(outcome)
+            self._update(name, changes=outcome.text, resources=planned.resources, destructions=planned.destructions)
             forecast = self.forecasts[self._address(name)]
             if forecast.runs:
-                self.forecasts[self._address(name)] = replace(forecast, outputs=_outputs(outcome))
+                self.forecasts[self._address(name)] = replace(forecast, outputs=_outputs(planned))
 
     def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
@@ -211,5 +219,5 @@ class Previews:
         )
 
 
-def _outputs(outcome: PlanOutcome | None) -> Mapping[str, Any]:
-    return (outcome.outputs if isinstance(outcome, Planned) else None) or {}
+def _outputs(outcome: PlanOutcome | SpooledPlan | None) -> Mapping[str, Any]:
+    return (load_plan(outcome).outputs if isinstance(outcome, Planned | SpooledPlan) else None) or {}

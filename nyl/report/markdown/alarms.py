@@ -10,7 +10,7 @@ from nyl.report.markdown.escape import clipped, code, plain_lines, prose
 from nyl.report.markdown.outcomes import Outcome
 from nyl.report.markdown.resources import provisional_label
 
-_SIGNS = ("be destroyed", "be deleted", "be removed", "be replaced")
+_SIGN = re.compile("be (?:destroyed|deleted|removed|replaced)")
 _ALARM = re.compile(r"\b(?:will|would|must) be (?:destroyed|deleted|removed|replaced)\b")
 _LONGEST = 200
 _SHORT_FORM = 3
@@ -19,32 +19,38 @@ _SHORT_FORM = 3
 
 def alarm_block(outcome: Outcome, *others: Outcome) -> Block | None:
     """Return one alert for the planned and provisional destructions of all given environments, if any."""
-    groups: list[list[str]] = []
-    provisional = 0
+    units: list[tuple[str, UnitReport]] = []
+    short_forms: list[str] = []
+    total = provisional = omitted = at_least = 0
     for environment in (outcome, *others):
         for unit in (*environment.changed, *environment.leaving):
             if lines := _destructions(unit):
                 name = code(f"{environment.section.environment}/{unit.unit}" if others else unit.unit)
                 bullet = f"\n> - {name}{provisional_label(unit)}: "
-                groups.append([bullet + prose(clipped(line, _LONGEST)) for line in lines])
+                more = len(lines[_SHORT_FORM:])
+                units.append((bullet, unit))
+                short_forms.append(_bullets(bullet, lines[:_SHORT_FORM]) + (f", **and {more} more**" if more else ""))
+                total += len(lines)
                 provisional += len(lines) if unit.preview else 0
-    if not groups:
+                omitted += more
+                at_least += len(bullet) * len(lines)
+    if not units:
         return None
     note = f" ({provisional} provisional)" if provisional else ""
-    opening = f"> [!CAUTION]\n> **{counted(sum(map(len, groups)), 'planned destruction')}**{note}\n>"
+    opening = f"> [!CAUTION]\n> **{counted(total, 'planned destruction')}**{note}\n>"
     return Block(
         Rank.ALARMS,
-        lambda: opening + "".join(map("".join, groups)),
+        lambda: opening + "".join(_bullets(bullet, _destructions(unit)) for bullet, unit in units),
         Part.ALARMS,
-        sum(len(group[_SHORT_FORM:]) for group in groups),
-        lambda: (opening, *map(_shorten, groups)),
+        omitted,
+        lambda: (opening, *short_forms),
         Part.DESTRUCTIVE_UNITS,
+        at_least=at_least,
     )
 
 
-def _shorten(bullets: Sequence[str]) -> str:
-    more = len(bullets[_SHORT_FORM:])
-    return "".join(bullets[:_SHORT_FORM]) + (f", **and {more} more**" if more else "")
+def _bullets(bullet: str, lines: Sequence[str]) -> str:
+    return "".join(bullet + prose(clipped(line, _LONGEST)) for line in lines)
 
 
 def _destructions(unit: UnitReport) -> Sequence[str]:
@@ -53,6 +59,7 @@ def _destructions(unit: UnitReport) -> Sequence[str]:
         return unit.destructions
     if unit.resources is not None:
         return [str(change) for change in unit.resources if change.is_destructive]
-    if unit.changes is not None and any(phrase in unit.changes for phrase in _SIGNS):
-        return [line.strip() for line in plain_lines(unit.changes) if _ALARM.search(line)]
+    plan = str(unit.changes or "")
+    if _SIGN.search(plan):
+        return [line.strip() for line in plain_lines(plan) if " be " in line and _ALARM.search(line)]
     return ()

@@ -92,6 +92,10 @@ class Block(Struct, frozen=True, dict=True):
         """The size in bytes, including the separator."""
         return _cost(self.full)
 
+    def discard_text(self) -> None:
+        """Free the cached `full` text, keeping its cost."""
+        vars(self).pop("full", None)
+
 
 class Fitted(Struct, frozen=True):
     """The text of each block ('' if omitted) and the omission counts."""
@@ -139,6 +143,7 @@ def fit(blocks: Sequence[Block], limit: int) -> Fitted:
         if block.at_least <= available and block.cost <= available:
             texts[index], room = block.full, available - block.cost
         else:
+            block.discard_text()
             left_out[block.tells] += block.times
             left_out[block.names] += missing[index]
     return Fitted(tuple(texts), +left_out)

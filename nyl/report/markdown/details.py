@@ -98,7 +98,7 @@ def _details(unit: UnitReport, is_open: bool) -> str:
     if unit.preview is not None:
         parts.append(("provisional preview", _preview_basis(unit.preview)))
     if unit.changes:
-        parts.append(("planned change", plan_fence(unit.changes)))
+        parts.append(("planned change", plan_fence(str(unit.changes))))
     if unit.explanation is not None and _has_differences(unit.explanation):
         parts.append(("changed inputs", fence(_differences(unit.explanation, unit), "diff")))
     if unit.change_digest is not None:
@@ -133,7 +133,7 @@ def _field_lines(explanation: Explanation, unit: UnitReport) -> Iterator[str]:
     """Yield old and new values. If the plan failed or conceals a secret, repeat only the values that it shows."""
     if not explanation.values:
         yield from (_signed(field, field_path(field[1:], "spec")) for field in explanation.fields)
-    plan = unit.changes or ""
+    plan = str(unit.changes or "")
     conceals = unit.plan_error is not None or _WITHHELD.search(plan)
     for change in explanation.values:
         for sign, value in (("-", change.old), ("+", change.new)):

@@ -25,7 +25,7 @@ def change_summary(unit: UnitReport) -> str:
         summary = _counts(unit.resources)
     elif unit.changes is None:
         return ""
-    elif not unit.changes.strip():
+    elif not str(unit.changes).strip():
         summary = "no changes"
     else:
         summary = "see plan" if unit.resources is None else "no resource changes"

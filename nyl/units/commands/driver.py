@@ -223,7 +223,15 @@ def plan_step(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext
 
     The step receives no receipt, so that planning again before the execution produces the same digest.
     """
-    result, _ = run_step(argv, unit, context, capture_stdout=True)
+    room = _MAX_PLAN_BYTES + 1  # the extra byte shows that the plan is too long
+
+    def within_limit(chunk: bytes) -> bytes:
+        nonlocal room
+        kept = chunk[:room]
+        room -= len(kept)
+        return kept
+
+    result, _ = run_step(argv, unit, context, capture_stdout=True, capture_filter=within_limit)
     problem = _plan_failure(argv[0], result, unit.timeout)
     if problem is not None:
         return problem

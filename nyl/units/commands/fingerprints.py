@@ -1,11 +1,11 @@
 """Fingerprints: programs whose output decides whether a unit must run again."""
 
+import hashlib
 import time
 from collections import deque
 from collections.abc import Sequence
 from datetime import timedelta
 
-from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.durations import format_duration
@@ -29,7 +29,13 @@ def fingerprint(
     tail: deque[str] = deque(maxlen=_LINES_SHOWN)
     context.deadline = time.monotonic() + limit.total_seconds()
     context.sink = tail.append
-    result, _ = run_step(argv, unit, context, capture_stdout=True)
+    digest = hashlib.sha256()
+
+    def hash_chunk(chunk: bytes) -> bytes:
+        digest.update(chunk)
+        return b""
+
+    result, _ = run_step(argv, unit, context, capture_stdout=True, capture_filter=hash_chunk)
     if result.cancelled:
         raise NylError(
             Code.RUN_CANCELLED,
@@ -40,7 +46,7 @@ def fingerprint(
         )
     problem = _problem(result, limit)
     if problem is None:
-        return digest_bytes(result.stdout)
+        return f"sha256:{digest.hexdigest()}"
     stderr = f" Error output: {' / '.join(tail)}" if tail else ""
     raise NylError(
         Code.FINGERPRINT_FAILED,
@@ -60,6 +66,4 @@ def _problem(result: ToolResult, limit: timedelta) -> str | None:
         return "was killed"
     if result.exit_code != 0:
         return f"exited with code {result.exit_code}"
-    if result.truncated:
-        return "printed more than 64 MiB"
     return None

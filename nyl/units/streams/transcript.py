@@ -15,7 +15,8 @@ _MAX_LINES = 400_000
 """Output beyond these per-tool limits is read and counted, but not shown."""
 _TAIL_WIDTH = 300
 _TAIL_LINES = 100
-_CONTROLS = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1a\x1c-\x1f\x7f]")
+_CONTROL_BYTES = bytes([*range(0x20), 0x7F]).translate(None, b"\t\n\r\x1b")
+_CONTROLS = re.compile(f"[{_CONTROL_BYTES.decode()}]")
 Sink = Callable[[str], None]
 """Receives one masked line without its newline."""
 LONGEST_MESSAGE = 64 * 1024 * 1024
@@ -178,7 +179,8 @@ class TranslatedStream:
                 self._process(line)
             self._buffer = bytearray(rest)
         if len(self._buffer) > LONGEST_MESSAGE:
-            self._shown.feed(bytes(self._buffer))
+            for start in range(0, len(self._buffer), LONGEST_LINE):
+                self._shown.feed(bytes(self._buffer[start : start + LONGEST_LINE]))
             self._buffer.clear()
 
     def close(self) -> None:
@@ -201,5 +203,5 @@ def readable(output: bytes, masker: Masker) -> str:
 
     Invalid UTF-8 and control characters other than line endings and tabs become U+FFFD.
     """
-    text = output.decode("utf-8", "replace")
-    return _CONTROLS.sub("\ufffd", masker.mask(without_colours(without_moves(text))))
+    text = masker.mask(without_colours(without_moves(output.decode("utf-8", "replace"))))
+    return _CONTROLS.sub("\ufffd", text) if any(control in output for control in _CONTROL_BYTES) else text
