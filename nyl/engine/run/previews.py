@@ -1,6 +1,7 @@
 """Find the blocked units that a reconcile may run after their producers, and preview their changes."""
 
-from collections.abc import Iterator, Mapping
+import threading
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -74,6 +75,8 @@ class Previews:
     """The units that may run. All environments of the plan share this mapping."""
     rows: dict[str, UnitReport]
     warnings: list[Diagnostic] = field(default_factory=list)
+    _resolving: threading.Lock = field(default_factory=threading.Lock)
+    """A driver's `complete` need not be thread-safe."""
 
     def mark(self, plans: DriverPlans) -> None:
         """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
@@ -93,32 +96,29 @@ class Previews:
 
     def plan(self, recorded: RecordedUnits) -> None:
         """Preview the marked units, producers first. Raises NYL-RUN-CANCELLED."""
-        waves = list(self._waves())
-        if not waves:
+        units = self.survey.prepared.units
+        needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run}
+        if not needs:
             return
         from nyl.engine.execution.executor import open_executor
 
         with open_executor(self.invocation, recorded) as executor:
             own = own_inputs(self.invocation, self.survey.prepared, executor.slots)
-            for wave in waves:
-                self._plan_wave(wave, own, executor)
+            executor.map(
+                lambda name: self._preview(units[name], own, executor), needs, cancel_on_error=True, needs=needs
+            )
+        self.warnings.sort(key=lambda warning: warning.unit or "")
         self.warnings += executor.warnings
 
-    def _waves(self) -> Iterator[list[CheckedUnit]]:
-        pending = {name: self.survey.prepared.units[name] for name, row in self.rows.items() if row.may_run}
-        while wave := [unit for unit in pending.values() if pending.keys().isdisjoint(unit.needs)]:
-            yield wave
-            for unit in wave:
-                del pending[unit.name]
-
-    def _plan_wave(self, wave: list[CheckedUnit], own: OwnInputs, executor: "UnitExecutor") -> None:
+    def _preview(self, unit: CheckedUnit, own: OwnInputs, executor: "UnitExecutor") -> None:
+        """Preview one unit. Runs on a slot's thread and writes only that unit's row and forecast."""
         wanted: dict[str, Plannable] = {}
-        for unit in wave:
-            try:
-                if plannable := self._prepare(unit, own):
+        try:
+            with self._resolving:
+                if not self.invocation.workspace.cancelled() and (plannable := self._prepare(unit, own)):
                     wanted[unit.name] = plannable
-            except NylError as error:
-                self._fail(unit.name, Failed(FailureCategory.START, True, error.diagnostic.message))
+        except NylError as error:
+            self._fail(unit.name, Failed(FailureCategory.START, True, error.diagnostic.message))
         for name, outcome in plan_in_slots(executor, wanted).items():
             if isinstance(outcome, Failed):
                 self._fail(name, outcome)
