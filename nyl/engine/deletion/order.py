@@ -4,12 +4,12 @@ Implements "Order" in the Deletion and holds reference.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
-from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.context.states import States
+from nyl.engine.context.states import ReadState, States
 from nyl.engine.model.graph import cycle_of, dependents_of
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Provenance
@@ -172,7 +172,8 @@ class ForeignDependents:
     states: States
     environment: str
     environments: Mapping[str, Environment]
-    _read: dict[str, StateSnapshot | str | None] = field(default_factory=dict)
+    is_preview: bool = False
+    """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
 
     def __call__(self, unit: str) -> tuple[str, ...]:
         """Return the unit's dependents as `environment/unit`.
@@ -180,22 +181,21 @@ class ForeignDependents:
         An environment with unreadable state counts as a possible dependent; an uninitialized one does not.
         """
         found: list[str] = []
-        for name in sorted(self.environments.keys() - {self.environment}):
-            state = self._state(name)
-            if isinstance(state, str):
-                found.append(f"{_UNREADABLE}{name}, whose state could not be read: {state}")
-            elif state is not None:
-                own = self._state(self.environment) if self.environment in self.environments else None
-                producer = own if isinstance(own, StateSnapshot) else None
-                found += [f"{name}/{user}" for user in references_to(state, self.environment, unit, producer)]
+        others = dict(self._read)
+        own = others.pop(self.environment, None)
+        producer = own[1] if isinstance(own, tuple) else None
+        for name, state in others.items():
+            if isinstance(state, NylError):
+                reason = state.diagnostic.message.rstrip(".")
+                found.append(f"{_UNREADABLE}{name}, whose state could not be read: {reason}")
+            else:
+                found += [f"{name}/{user}" for user in references_to(state[1], self.environment, unit, producer)]
         return tuple(found)
 
-    def _state(self, name: str) -> StateSnapshot | str | None:
-        """Return an environment's state, an error message, or None if it is not initialized."""
-        if name not in self._read:
-            try:
-                self._read[name] = self.states.store(self.environments[name]).read()
-            except NylError as error:
-                missing = error.diagnostic.code is Code.STATE_MISSING
-                self._read[name] = None if missing else error.diagnostic.message.rstrip(".")
-        return self._read[name]
+    @cached_property
+    def _read(self) -> Mapping[str, ReadState | NylError]:
+        if self.environments.keys() <= {self.environment}:
+            return {}
+        if not self.is_preview:
+            self.states.invalidate()
+        return self.states.read_all(self.environments[name] for name in sorted(self.environments))

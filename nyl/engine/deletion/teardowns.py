@@ -405,7 +405,9 @@ def lifecycle_work(
     deletes: bool = True,
 ) -> LifecycleWork:
     """Create an environment's lifecycle work. Without an executor, teardowns can only be previewed."""
-    foreign = ForeignDependents(states, facts.environment, states.workspace.worktree.environments)
+    foreign = ForeignDependents(
+        states, facts.environment, states.workspace.worktree.environments, is_preview=executor is None
+    )
     work = LifecycleWork(facts, permissions, owned, RecordedKinds(states.workspace.recorded_driver), foreign, deletes)
     if executor is None:
         return work
