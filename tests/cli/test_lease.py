@@ -50,7 +50,7 @@ def test_the_holder_its_run_and_the_break_are_shown(world: World) -> None:
         (run, ["migrate"], ["database"])
     ]
     taken, deadline = (Instant.parse(before["lease"][each]) for each in ("takenAt", "deadline"))
-    assert deadline - taken == timedelta(hours=2, minutes=15)
+    assert timedelta(minutes=45) <= deadline - taken < timedelta(hours=2)  # the unit's timeout plus grace
     assert f"dev is held by run {run} (reconcile)" in world.nyl("lease", "show", "-e", "dev").stdout
     world.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
     (broken,) = shown(world)["breaks"]

@@ -23,7 +23,7 @@ DEATHS: dict[str, Sequence[Kill]] = {
         Kill("after push of release #1"),
     ),
     "change": (Kill(effect=("after", "execution", "worker")),),
-    "leave": (Kill("after push of checkpoints #3"), Kill(effect=("before", "teardown", "worker"))),
+    "leave": (Kill("after push of checkpoints #2"), Kill(effect=("before", "teardown", "worker"))),
     "teardown-all": (Kill(effect=("after", "teardown", "database")),),
     "replace": (Kill("after work on cache #1"),),
     "take-over": (Kill("after push of lease #2"), Kill("after push of results #1")),
