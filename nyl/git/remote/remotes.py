@@ -45,7 +45,7 @@ _FLAGS = {
     "=": RefStatus.UNCHANGED,
     "!": RefStatus.REFUSED,
 }
-_NO_SHALLOW_SUPPORT = "does not support shallow"
+_DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 _ALIAS = "nyl-remote"
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
 
@@ -217,10 +217,8 @@ class Remote:
         with preserving_history(self._repository):
             try:
                 self._fetch_refspecs(refspecs, options)
-            except NylError as error:
-                if _NO_SHALLOW_SUPPORT in error.diagnostic.message:
-                    options = ()
-                elif not remove_dead_locks(self._repository, namespace):
+            except NylError:
+                if not remove_dead_locks(self._repository, namespace):
                     raise
                 self._fetch_refspecs(refspecs, options)
         return {ref.removeprefix(f"{namespace}/"): oid for ref, oid in self._read_refs(namespace).items()}
@@ -232,8 +230,16 @@ class Remote:
         return list_refs(self._repository, namespace)
 
     def _run_fetch(self, *command: str) -> None:
-        result = run_network_command(self._repository, self._step(command, "fetch from")).result
-        if not succeeded(result):
+        plain = tuple(word for word in command if not word.startswith("--depth="))
+
+        def needs_plain(result: GitResult) -> bool:
+            return plain != command and _rejects_depth(result)
+
+        step = self._step(command, "fetch from")
+        result = run_network_command(self._repository, step, lambda last: succeeded(last) or needs_plain(last)).result
+        if needs_plain(result):
+            self._run_fetch(*plain)
+        elif not succeeded(result):
             raise fetch_error(self._repository, self.description, result)
 
     def _step(self, command: Sequence[str], doing: str) -> NetworkCommand:
@@ -260,6 +266,11 @@ def _alias(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:
         if variable not in settings or not variable.endswith("url"):
             settings[variable] = setting.value
     return tuple((f"remote.{_ALIAS}.{variable}", value) for variable, value in settings.items())
+
+
+def _rejects_depth(result: GitResult) -> bool:
+    """Check whether a fetch may have failed because of `--depth`. Git exits with code 1 if no ref matches."""
+    return result.code == 1 or any(text in result.stderr for text in _DEPTH_ERRORS)
 
 
 def _has_push_status(result: GitResult) -> bool:

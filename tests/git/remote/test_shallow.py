@@ -9,6 +9,7 @@ from nyl.core.clock import SystemClock
 from nyl.git.remote.remotes import Remote
 from nyl.git.remote.shallow import FULL_DEPTH
 from nyl.git.repository import Repository
+from tests.support.worlds.ci_clones import serve_origin, shallow_clone
 from tests.support.worlds.world import World
 
 MAIN, STATE = "refs/heads/main", "refs/heads/state"
@@ -77,3 +78,12 @@ def test_concurrent_fetches_need_no_retry(world: World) -> None:
         list(pool.map(lambda depth: remote.fetch_depth(depth, STATE, f"refs/other/{depth}"), range(1, 7)))
     assert not [notice for notice in notices if "trying again" in notice]
     assert length(remote, world.refs()[STATE]) == 6
+
+
+@pytest.mark.parametrize("protocol", ["0", "2"])
+def test_fetching_the_tip_of_a_missing_ref_is_no_error(world: World, protocol: str) -> None:
+    world.git("config", "--global", "protocol.version", protocol)
+    clone = world.clone("clone", "--depth=1")
+    assert origin_of(world, clone).fetch_tips(["refs/heads/none"]) == {}
+    with serve_origin(world) as server:
+        assert origin_of(world, shallow_clone(world, server)).fetch_tips(["refs/heads/none"]) == {}
