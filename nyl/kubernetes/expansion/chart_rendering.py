@@ -21,7 +21,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError
 from nyl.kubernetes.expansion.archives import ChartContent, packed_subchart, unpacked
 from nyl.kubernetes.expansion.helm import Helm
-from nyl.kubernetes.expansion.template_guards import HIGH_ENTROPY, LOW_ENTROPY, guard_template
+from nyl.kubernetes.expansion.template_guards import HIGH_ENTROPY, LOW_ENTROPY, guard_template, reverse_map_order
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
@@ -96,8 +96,8 @@ class ChartRenderer:
     def _render_repeatedly(self, call: ChartCall, variants: list[bytes] | None) -> bytes:
         output = self._template(call, call.content, call.values)
         content, values = backdate_chart(call.content), backdate_values(call.values)
-        for _ in range(max(renderings_to_compare(call.content, call.values), 1)):
-            repeated = self._template(call, content, values)
+        for repeat in range(max(renderings_to_compare(call.content, call.values), 1)):
+            repeated = self._template(call, _reverse_maps(content) if repeat % 2 else content, values)
             if repeated != output and (changed := differing_templates(output, repeated)):
                 if variants is None:
                     raise _unstable(call, changed)
@@ -207,6 +207,15 @@ def _data_may_vary(path: str, data: bytes) -> bool:
         with suppress(NylError):
             return any(map(_renderings, strings_in(read_values(data, path))))
     return True
+
+
+def _reverse_maps(content: ChartContent) -> ChartContent:
+    templates = {
+        path: reverse_map_order(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+        for path, data in content.files.items()
+        if _is_template(path) and _COMPILED.fullmatch(path)
+    }
+    return ChartContent({**content.files, **templates})
 
 
 def backdate_chart(content: ChartContent) -> ChartContent:

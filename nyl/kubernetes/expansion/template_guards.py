@@ -5,6 +5,7 @@ renders, none of the replaced calls ran, so its output equals the original chart
 """
 
 import re
+from collections.abc import Callable
 
 HIGH_ENTROPY = (
     "now|ago|date|dateInZone|date_in_zone|htmlDate|htmlDateInZone|unixEpoch|"
@@ -49,10 +50,19 @@ def guard_template(text: str) -> tuple[str, list[str]]:
             return token.expand(r"\g<listing> (and (or (lt (len \g<map>) 2) (fail)) \g<map>)")
         return "fail" if token["call"] else token[0]
 
-    def guard_action(action: re.Match[str]) -> str:
-        return _TOKEN.sub(guard_token, action[0]) if action["code"] and _mentions_function(action[0]) else action[0]
+    return _replace_tokens(text, guard_token), literals
 
-    return _ACTION.sub(guard_action, text) if _mentions_function(text) else text, literals
+
+def reverse_map_order(text: str) -> str:
+    """Reverse the results of `keys` and `values`. Go usually lists a small map in the same order, hiding variation."""
+    return _replace_tokens(text, lambda token: f"{token[0]} | reverse" if token["map"] else token[0])
+
+
+def _replace_tokens(text: str, replacement: Callable[[re.Match[str]], str]) -> str:
+    def in_action(action: re.Match[str]) -> str:
+        return _TOKEN.sub(replacement, action[0]) if action["code"] and _mentions_function(action[0]) else action[0]
+
+    return _ACTION.sub(in_action, text) if _mentions_function(text) else text
 
 
 def _mentions_function(text: str) -> bool:

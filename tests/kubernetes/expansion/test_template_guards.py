@@ -7,7 +7,7 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.expansion.helm import Helm
-from nyl.kubernetes.expansion.template_guards import guard_template
+from nyl.kubernetes.expansion.template_guards import guard_template, reverse_map_order
 from tests.kubernetes.expansion.building import expand, helm_chart
 from tests.support.kubernetes.charts import CONFIG_MAP, below, chart_files, packed
 from tests.support.kubernetes.tools import HELM_VERSIONS
@@ -40,6 +40,11 @@ def test_text_and_deterministic_calls_are_unchanged(text: str) -> None:
 )
 def test_nondeterministic_calls_fail(code: str) -> None:
     assert "fail" in guard_template("{{ " + code + " }}")[0]
+
+
+def test_repeat_renders_reverse_the_order_of_one_map() -> None:
+    text = "{{ range keys .a%s -}} {{ first (values $b%s) }} {{ keys .a .b }}"
+    assert reverse_map_order(text % ("", "")) == text % (" | reverse", " | reverse")
 
 
 @pytest.mark.parametrize("version", HELM_VERSIONS)
