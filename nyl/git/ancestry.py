@@ -1,13 +1,22 @@
-"""Reachability and ancestry checks for full and shallow clones."""
+"""Reachability and ancestry checks for full and shallow clones.
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+A shallow clone is deepened only at the boundary commits that could change the result. `git fetch --deepen` and
+`--unshallow` would deepen every ref, including the state.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from nyl.git.remote.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.git.repository import Repository
 from nyl.git.updates import RefStore
 
-_DEEPENINGS = ("--deepen=100", "--deepen=2000", "--unshallow")
+MAX_SHALLOW_TIPS = 100
+"""More tips are fetched with their history, because every boundary commit slows down later Git commands."""
+
+_DEPTHS = (32, 128, 512, 2048, 8192, 8192, 32768, FULL_DEPTH)
+_BRANCHES_AND_TAGS = ("refs/heads/*", "refs/tags/*")
 
 
 class Reachability(Struct, frozen=True):
@@ -33,12 +42,29 @@ def is_reachable(
     """
     patterns = tuple(refs)
     searched = dict(tips) if tips is not None else remote.fetch(*patterns)
-    if is_ancestor(repository, commit, searched.values()):
-        return Reachability(True, searched)
-    for searched in _deepened(repository, remote, patterns):
-        if is_ancestor(repository, commit, searched.values()):
-            return Reachability(True, searched)
-    return Reachability(False, searched)
+    return Reachability(bool(search_history(remote, commit, searched.values(), patterns)), searched)
+
+
+def search_history(
+    remote: RefStore, commit: str, tips: Collection[str], refs: Sequence[str] = _BRANCHES_AND_TAGS
+) -> bool | None:
+    """Check whether `commit` is reachable from local `tips`, or return None if their history is unavailable.
+
+    The search ends where the histories meet. `refs` are fetched if the remote rejects commit IDs. Raises
+    NYL-REMOTE-UNAVAILABLE.
+    """
+    repository, depths = remote.repository, iter(_DEPTHS)
+    while not is_ancestor(repository, commit, tips):
+        theirs = _cut_off(repository, tips, [commit])
+        if not theirs:
+            return False
+        ours, depth = _cut_off(repository, [commit], tips), next(depths, FULL_DEPTH)
+        # Timestamps only choose the side to deepen first. They never decide the result.
+        since = max(min(ours.values()), min(theirs.values())) if ours and depth != _DEPTHS[0] else 0
+        newest = {oid for oid, time in (theirs | ours).items() if time >= since}
+        if not (_deepen(remote, newest, depth) or _deepen(remote, theirs, depth, refs)):
+            return None
+    return True
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
@@ -48,9 +74,7 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
         return True
     if not known or repository.resolve(commit) is None:
         return False
-    # `--not` excludes the tips' history, so empty output means that the commit is reachable.
-    left = repository.checked("rev-list", "--max-count=1", commit, "--not", *known)
-    return not left.strip()
+    return not _rev_list(repository, [commit], known, "--max-count=1")
 
 
 def merge_base(repository: Repository, commit: str, other: str) -> str | None:
@@ -58,41 +82,74 @@ def merge_base(repository: Repository, commit: str, other: str) -> str | None:
     return repository.git("merge-base", commit, other).stdout.decode().strip() or None
 
 
-def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
-    """Check whether `commit` is an ancestor of `other`, or return None if `other` cannot be found.
+def fetch_merge_base(remote: RefStore, commit: str, other: str) -> str | None:
+    """Return the best common ancestor of two local commits, deepening a shallow clone until their histories meet."""
+    if remote.repository.is_shallow and not search_history(remote, commit, [other]):
+        search_history(remote, other, [commit])
+    return merge_base(remote.repository, commit, other)
 
-    A shallow clone is first deepened from `refs`. Fetching `other` by ID is the last resort, because an older commit
-    would bring its entire history. Raises NYL-REMOTE-UNAVAILABLE.
+
+def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
+    """Check whether `commit` is an ancestor of `other`, or return None if `other` or its history cannot be found.
+
+    Raises NYL-REMOTE-UNAVAILABLE.
     """
-    answer = _order(repository, commit, other)
-    deepened = _deepened(repository, remote, refs)
-    while answer is None and next(deepened, None) is not None:
-        answer = _order(repository, commit, other)
-    if answer is None and fetch_commit(repository, remote, other):
-        answer = is_ancestor(repository, commit, [other])
-    return answer
+    if repository.is_shallow and repository.resolve(other) is None:
+        # The commits are usually close, so that one round trip connects them.
+        remote.fetch_commits({other} | (boundary(repository) & {commit}), _DEPTHS[0])
+    if not fetch_commit(repository, remote, other):
+        return None
+    return search_history(remote, commit, [other], (*refs, *_BRANCHES_AND_TAGS))
 
 
 def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:
-    """Fetch a missing commit by ID or through refs, and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE."""
-    if repository.resolve(commit) is not None or remote.fetch_object(commit):
+    """Fetch a missing commit and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE.
+
+    A shallow clone or mirror receives no history, unless the remote rejects the commit ID.
+    """
+    if repository.resolve(commit) is not None or remote.fetch_commits([commit], 1):
         return True
-    remote.fetch("refs/heads/*", "refs/tags/*")
+    remote.fetch_depth(FULL_DEPTH, *_BRANCHES_AND_TAGS)
     return repository.resolve(commit) is not None
 
 
-def _deepened(repository: Repository, remote: RefStore, refs: Sequence[str]) -> Iterator[dict[str, str]]:
-    """Deepen a shallow clone in steps, yielding the fetched refs after each one."""
-    for amount in _DEEPENINGS:
-        if not repository.is_shallow:
+def deepening(remote: RefStore, commit: str) -> Iterator[None]:
+    """Yield immediately, and again after each fetch of more of a commit's history, until it is complete."""
+    yield
+    for depth in _DEPTHS:
+        if not _deepen(remote, _cut_off(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
             return
-        yield remote.deepen(amount, *refs)
+        yield
 
 
-def _order(repository: Repository, commit: str, other: str) -> bool | None:
-    """Return True if `commit` precedes `other`, False for the reverse, or None if local history shows neither."""
-    if repository.resolve(other) is None:
-        return None
-    if is_ancestor(repository, commit, [other]):
-        return True
-    return False if is_ancestor(repository, other, [commit]) else None
+def last_change(remote: RefStore, tip: str, path: str) -> str | None:
+    """Return the last commit that changed a file, or None if there is none or the history is unavailable."""
+    repository = remote.repository
+    for _ in deepening(remote, tip):
+        commit = repository.checked("rev-list", "-1", tip, "--", f":(top,literal){path}").decode().strip()
+        # At a shallow boundary, every file appears to be new.
+        if commit not in _cut_off(repository, [tip]):
+            return commit or None
+    return None
+
+
+def _deepen(remote: RefStore, commits: Collection[str], depth: int, fallback: Sequence[str] = ()) -> bool:
+    """Fetch the history behind boundary commits, or else all of the `fallback` refs. Return whether any arrived."""
+    if not remote.fetch_commits(commits, depth if len(commits) <= MAX_SHALLOW_TIPS else FULL_DEPTH) and fallback:
+        remote.fetch_depth(FULL_DEPTH, *fallback)
+    return not boundary(remote.repository).issuperset(commits)
+
+
+def _cut_off(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
+    """Return the timestamps of the commits with hidden parents that are reachable from `tips` but not `excluded`."""
+    shallow = boundary(repository)
+    entries = map(str.split, _rev_list(repository, tips, excluded, "--timestamp") if shallow else ())
+    times = {oid: int(time) for time, oid in entries if oid in shallow}
+    return {oid: times[oid] for oid, parents in stored_parents(repository, times).items() if parents}
+
+
+def _rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[str], option: str) -> list[str]:
+    """List commits, skipping missing ones. `--missing` disables the lazy fetches of a partial clone."""
+    revisions = "".join(f"{revision}\n" for revision in (*tips, *(f"^{oid}" for oid in excluded)))
+    options = (option, "--ignore-missing", "--missing=allow-any", "--stdin")
+    return repository.checked("rev-list", *options, stdin=revisions.encode()).decode().splitlines()

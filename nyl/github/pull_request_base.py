@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.workspace import Workspace
-from nyl.git.ancestry import fetch_commit, is_ancestor, is_reachable
+from nyl.git.ancestry import is_ancestor, search_history
 from nyl.git.commit_facts import CommitFacts
 from nyl.git.merges import merge_commits
 from nyl.github.context import PullRequest
@@ -48,13 +48,14 @@ def _is_up_to_date(
     repository = remote.repository
     if tip in head.parents or is_ancestor(repository, tip, [head.commit]):
         return True
-    fetch_commit(repository, remote.refs, tip)
+    remote.watch([f"refs/heads/{request.base_ref}"])
+    remote.has_commit(tip)
     if base := _merged_base(request, head):
-        fetch_commit(repository, remote.refs, base)
+        remote.has_commit(base)
         return _project_tree(workspace, base) == _project_tree(workspace, tip)
     # The result is final for a full clone. A shallow clone may need more history.
     pull = f"refs/pull/{request.number}/head"
-    return repository.is_shallow and bool(is_reachable(repository, remote.refs, tip, [pull]))
+    return repository.is_shallow and bool(search_history(remote.refs, tip, [head.commit], [pull]))
 
 
 def _project_tree(workspace: Workspace, commit: str) -> bytes:

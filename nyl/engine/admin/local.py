@@ -10,7 +10,6 @@ from nyl.engine.context.states import States, environment_named, runner_name
 from nyl.engine.context.workspace import Workspace, commit_identity
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.run.transaction import Transaction
-from nyl.git.ancestry import is_ancestor
 from nyl.git.config import Identity
 from nyl.git.remote.remotes import Remote
 from nyl.state.admin.local import Dropped, Published, ResetRequest, await_import, drop, publish
@@ -131,7 +130,7 @@ def _missing_sources(workspace: Workspace, store: StateStore, published: Publish
     if not wanted or remote.is_embedded:
         return ()
     try:
-        tips = remote.refs.fetch("refs/heads/*").values()
+        missing = [commit for commit in wanted if not remote.search(commit, ["refs/heads/*"])]
     except NylError:
         return ()  # the state is already published, and this check is only advisory
     return tuple(
@@ -143,6 +142,5 @@ def _missing_sources(workspace: Workspace, store: StateStore, published: Publish
             Severity.WARNING,
             store.refs.environment,
         )
-        for commit in wanted
-        if not is_ancestor(workspace.repository, commit, tips)
+        for commit in missing
     )

@@ -11,7 +11,6 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.states import States
 from nyl.engine.context.workspace import Workspace
-from nyl.git.ancestry import fetch_commit
 from nyl.git.own_place import ORIGIN, own_place
 from nyl.git.urls import comparable_url, is_relative, shared_url
 from nyl.kubernetes.model.index import Index, OwnerPlace
@@ -103,8 +102,7 @@ def _why_foreign(
     place = index.owner.place if index.owner else None
     if place is None:
         # The index was written by an older nyl or from a repository without a URL.
-        remote = SourceRemote(workspace)  # A shallow clone may have to fetch the commit.
-        if index.commit is not None and fetch_commit(remote.repository, remote.refs, index.commit):
+        if index.commit is not None and SourceRemote(workspace).has_commit(index.commit):
             return None
         return (
             "the tree's index has no state location, and its source commit was not found in this repository or its "

@@ -14,7 +14,6 @@ from nyl.core.canonical import digest
 from nyl.core.diagnostics import Location, NylError
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.workspace import Workspace
-from nyl.git.ancestry import fetch_commit
 from nyl.git.own_place import ORIGIN, own_place
 from nyl.git.urls import comparable_url, is_relative, shared_url
 from nyl.project.config import FILE_NAME, load_config
@@ -135,8 +134,7 @@ class ProjectOwnership:
         if commit not in self._available:
             found = self._workspace.objects.resolve(commit) is not None
             if not found and not self._offline:
-                remote = SourceRemote(self._workspace)
-                found = fetch_commit(remote.repository, remote.refs, commit)
+                found = SourceRemote(self._workspace).has_commit(commit)
             self._available[commit] = found
         return self._available[commit]
 

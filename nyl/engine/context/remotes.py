@@ -1,19 +1,21 @@
 """Resolve and fetch source commits from the project's repository or another one."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.context.workspace import Workspace
-from nyl.git.ancestry import fetch_commit
+from nyl.git.ancestry import Reachability, deepening, fetch_commit
 from nyl.git.objects import ObjectReader
 from nyl.git.own_place import ORIGIN
 from nyl.git.refs import check_ref_name
 from nyl.git.remote.embedded import EmbeddedRemote
 from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.offline import Offline
+from nyl.git.remote.ref_search import search_refs
 from nyl.git.remote.remotes import Remote
 from nyl.git.remote.watched_refs import WatchingRemote
 
@@ -21,6 +23,7 @@ _BRANCHES = "refs/heads/"
 _TAGS = "refs/tags/"
 
 _DEFAULT_BRANCH = "HEAD"
+_USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 _ANCESTRY = re.compile(r"([^~^]+)([~^].*)")
 _LOCAL_EXPRESSION = re.compile(r"@\Z|.*@\{|:/")
 
@@ -50,6 +53,7 @@ class SourceRemote:
         if workspace.is_local and isinstance(self.refs, Remote):
             self.refs = Offline(self.refs, is_mirror=url is not None)
         self.repository = self.refs.repository
+        self._tips: dict[str, str | None] = {}
 
     @cached_property
     def objects(self) -> ObjectReader:
@@ -66,13 +70,42 @@ class SourceRemote:
         """Whether local branches are authoritative because there is no remote."""
         return isinstance(self.refs, EmbeddedRemote)
 
+    @cached_property
+    def attached_branch(self) -> str | None:
+        """The full name of the checked-out branch; None if HEAD is detached."""
+        name = self.repository.git("symbolic-ref", "--quiet", "HEAD").stdout
+        return name.decode(errors="surrogateescape").strip() or None
+
+    def watch(self, patterns: Iterable[str], revision: str | None = None) -> None:
+        """Add refs and a revision to the next fetch from the project's remote. Globs and expressions are skipped."""
+        if not isinstance(self.refs, WatchingRemote):
+            return
+        wanted = self._workspace.watched_refs.wanted
+        if not wanted and self.repository.is_shallow:
+            # Fetched first, so that no commit without history ends up between the checkout and its upstream.
+            wanted.add(self.attached_branch or _DEFAULT_BRANCH)
+        wanted.update(pattern for pattern in patterns if "*" not in pattern)
+        if revision is not None:
+            with suppress(NylError):
+                wanted.update(self._candidates(revision))
+
+    def tips(self, *refs: str) -> dict[str, str]:
+        """Fetch refs without history. Those that this invocation has already fetched are not fetched again."""
+        if not isinstance(self.refs, WatchingRemote):
+            for ref in set(refs) - self._tips.keys():
+                self._tips[ref] = self.refs.fetch_tips([ref]).get(ref)
+            return {ref: oid for ref in refs if (oid := self._tips[ref])}
+        watched = self._workspace.watched_refs
+        self.watch(refs)
+        if pending := watched.wanted - watched.fetched.keys():
+            self.refs.fetch_tips(sorted(pending))
+        return {ref: oid for ref in refs if (oid := watched.fetched[ref])}
+
     def revision_ref(self, revision: str) -> str:
         """Return a revision's full ref: the branch, unless only a tag has that name."""
         candidates = self._candidates(revision)
-        if len(candidates) == 1:
-            return candidates[0]
-        found = self.refs.list(*candidates)
-        return next((ref for ref in candidates if ref in found), candidates[0])
+        self.watch(candidates)
+        return next(filter(self.tips, candidates), candidates[0])
 
     def known_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return the locally known tips of the given refs without contacting the remote."""
@@ -91,37 +124,74 @@ class SourceRemote:
         local += [self.refs.kept_ref(ref) for ref in named]
         return [commit for ref in local if (commit := self.objects.resolve(ref))]
 
+    def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
+        """Return `known_tips`, or the likely default branch's if the command will confirm it.
+
+        CI checkouts do not record the default branch, and querying it takes a round trip.
+        """
+        tips = self.known_tips(patterns)
+        may_presume = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow
+        if tips or not may_presume or _DEFAULT_BRANCH not in patterns:
+            return tips
+        return self.known_tips([_BRANCHES + name for name in _USUAL_DEFAULTS])
+
     def confirm_later(self, environment: str, commit: str, revisions: Sequence[str], patterns: Sequence[str]) -> None:
-        """Record a commit that was accepted by `known_tips`, and add those refs to the next fetch."""
+        """Record a commit that was accepted by `presumed_tips`, and add those refs to the next fetch."""
         if not self.is_embedded:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
-            self._workspace.watched_refs.wanted.update(ref for ref in patterns if self.known_tips([ref]))
+            self.watch(patterns)
+
+    def search(self, commit: str, patterns: Sequence[str]) -> Reachability:
+        """Check whether a commit is reachable from named refs or globs. Raises NYL-REMOTE-UNAVAILABLE."""
+        named = self.tips(*(pattern for pattern in patterns if "*" not in pattern))
+        globs = [pattern for pattern in patterns if "*" in pattern]
+        list_refs = self.refs.list_once if isinstance(self.refs, WatchingRemote) else self.refs.list
+        return search_refs(self.refs, commit, named, globs, list_refs)
 
     def fetched_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return the commits of those refs of the project's remote that this invocation has fetched."""
         return [commit for ref in patterns if (commit := self._workspace.watched_refs.fetched.get(ref))]
 
-    def current_tips(self, *refs: str) -> list[str]:
-        """Return the commits of these refs, fetched now. Offline, every commit at which one of them is known."""
-        return self.known_tips(refs) if self.is_embedded else list(self.refs.fetch(*refs).values())
+    def current_tips(self, *refs: str, as_of: str | None = None) -> list[str]:
+        """Return the commits of these refs, fetched now. Offline, every commit at which one of them is known.
 
-    def revision_tips(self, revision: str) -> list[str]:
+        Refs that were fetched together with the state commit `as_of` are not fetched again.
+        """
+        if self.is_embedded:
+            return self.known_tips(refs)
+        if all(as_of in self._workspace.watched_refs.fetched_with.get(ref, ()) for ref in refs):
+            return self.fetched_tips(refs)
+        self.watch(refs)
+        return list(self.refs.fetch_tips(refs).values())
+
+    def revision_tips(self, revision: str, as_of: str | None = None) -> list[str]:
         """Return the current tips of the branch and the tag with this name."""
-        return self.current_tips(*self._candidates(revision))
+        return self.current_tips(*self._candidates(revision), as_of=as_of)
+
+    def has_commit(self, commit: str) -> bool:
+        """Fetch a missing commit's files and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE."""
+        if self.objects.resolve(commit) is not None:
+            return True
+        self.tips()
+        return fetch_commit(self.repository, self.refs, commit)
 
     def revision(self, revision: str) -> str:
         """Resolve a remote branch or tag, or any other Git revision. Raises NYL-SOURCE-MISSING."""
         if _LOCAL_EXPRESSION.match(revision):
             return self._evaluate(revision, revision)
         if relative := _ANCESTRY.fullmatch(revision):
-            return self._evaluate(self.revision(relative[1]) + relative[2], revision)
+            start = self.revision(relative[1])
+            for _ in deepening(self.refs, start):
+                with suppress(NylError):
+                    return self._evaluate(start + relative[2], revision)
+            return self._evaluate(start + relative[2], revision)
         if _is_commit_id(revision):
             return self._commit(revision)
-        for ref in self._candidates(revision):
-            found = self.refs.fetch(ref).get(ref)
-            commit = self.objects.resolve(found) if found else None
-            if commit:
-                return commit
+        ref = self.revision_ref(revision)
+        if commit := self.objects.resolve(self.tips(ref).get(ref, "")):
+            if isinstance(self.refs, WatchingRemote) and commit != self.objects.resolve(self.refs.kept_ref(ref)):
+                self.repository.git("update-ref", self.refs.kept_ref(ref), commit)  # for --local
+            return commit
         local = self.objects.resolve(revision) if self.is_project else None
         if local is None:
             raise self._missing(f"Revision {revision} was not found in {self.description}.", revision)
@@ -130,7 +200,7 @@ class SourceRemote:
     def pinned(self, commit: str, revision: str) -> str:
         """Return a pinned commit, fetching it if necessary. Raises NYL-SOURCE-MISSING."""
         if self.objects.resolve(commit) is None:
-            self.refs.fetch(self.revision_ref(revision))
+            self.tips(self.revision_ref(revision))
         return self._commit(commit)
 
     @property
@@ -175,9 +245,7 @@ class SourceRemote:
         return commit
 
     def _commit(self, commit: str) -> str:
-        if self.objects.resolve(commit) is None:
-            fetch_commit(self.repository, self.refs, commit)
-        found = self.objects.resolve(commit)
+        found = self.objects.resolve(commit) if self.has_commit(commit) else None
         if found is None:
             raise self._missing(f"Commit {commit} was not found in {self.description}.", commit)
         return found

@@ -7,6 +7,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.context.project_identity import Conflict, ProjectOwnership, RecordedOwner
 from nyl.engine.context.workspace import Workspace
+from nyl.git.ancestry import last_change
+from nyl.git.remote.embedded import EmbeddedRemote
 from nyl.kubernetes.inputs.provenance import RESERVED
 from nyl.kubernetes.model.index import Index
 from nyl.kubernetes.model.layout import INDEX_PATH
@@ -78,9 +80,12 @@ def _was_handed_over(published: PublishedFolder, index: Index) -> bool:
     if index.owner is not None or published.commit is None:
         return False
     file = posixpath.join(published.place.prefix, INDEX_PATH)
-    log = ("log", "-1", "--format=%H %(trailers:key=Nyl-Version)", published.commit, "--", file)
-    commit, *trailer = published.place.refs.repository.checked(*log).decode().split()
-    before = None if trailer else published.at(f"{commit}^")
+    refs = published.place.refs
+    commit = last_change(EmbeddedRemote(refs.repository) if published.is_cached else refs, published.commit, file)
+    if commit is None or refs.repository.checked("log", "-1", "--format=%(trailers:key=Nyl-Version)", commit).strip():
+        return False
+    parent = refs.repository.resolve(f"{commit}^")
+    before = published.at(parent) if parent else None
     return bool(before and before.index and before.index.owner)
 
 

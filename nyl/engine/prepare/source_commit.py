@@ -4,16 +4,16 @@ Implements "Source commit" in the Runs reference.
 """
 
 from collections.abc import Iterable, Sequence
-from fnmatch import fnmatchcase
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.wording import enumerated
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.prepare.driver_calls import inputs_of
-from nyl.git.ancestry import is_ancestor, is_reachable
+from nyl.git.ancestry import is_ancestor
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
@@ -47,6 +47,19 @@ class Source(Struct, frozen=True):
         override = {"revision": self.override, "commit": self.commit} if self.override is not None else None
         fields = {"sourceOverride": override, "worktreeSource": self.worktree}
         return {name: value for name, value in fields.items() if value is not None}
+
+
+def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:
+    """Add the refs that select and protect the environments' source commits to the first fetch."""
+    remote = SourceRemote(workspace)
+    if remote.is_embedded:
+        return
+    for environment in environments:
+        revision = environment.source.revision
+        remote.watch(() if environment.allow_unprotected_source else _protected_patterns(remote, environment))
+        if revision is not None:
+            # The rollback check reads `spec.source` from the default branch.
+            remote.watch([remote.default_pattern], revision)
 
 
 def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
@@ -146,7 +159,7 @@ def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
 
 def _require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
     patterns = _allowed_patterns(remote, environment, revisions)
-    if is_ancestor(remote.repository, commit, remote.known_tips(patterns)):
+    if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
         remote.confirm_later(environment.name, commit, revisions, patterns)
     else:
         _search_remote(remote, environment, commit, revisions)
@@ -158,11 +171,10 @@ def _allowed_patterns(remote: SourceRemote, environment: Environment, revisions:
 
 def _search_remote(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
     patterns = [*_protected_patterns(remote, environment), *(remote.revision_ref(name) for name in revisions)]
-    refs = _expand(remote, patterns)
-    found = is_reachable(remote.repository, remote.refs, commit, refs)
+    found = remote.search(commit, patterns)
     if not found:
         # Deduplicate the default branch, which may be searched both by name and as HEAD.
-        searched = ", ".join(dict.fromkeys(map(remote.spelled, sorted(found.searched) or patterns)))
+        searched = enumerated(dict.fromkeys(map(remote.spelled, sorted(found.searched) or patterns)))
         raise NylError(
             Code.SOURCE_UNREACHABLE,
             f"Commit {commit} is not reachable from any of: {searched} (of {remote.description}).",
@@ -184,13 +196,3 @@ def _protected_patterns(remote: SourceRemote, environment: Environment) -> tuple
 
 def _full_ref(pattern: str) -> str:
     return pattern if pattern.startswith("refs/") else f"refs/heads/{pattern}"
-
-
-def _expand(remote: SourceRemote, patterns: Iterable[str]) -> tuple[str, ...]:
-    globs = [pattern for pattern in patterns if "*" in pattern]
-    refs = [pattern for pattern in patterns if "*" not in pattern]
-    if globs:
-        stems = tuple(pattern.partition("*")[0] + "*" for pattern in globs)
-        advertised = remote.refs.list(*stems)
-        refs += [ref for ref in advertised if any(fnmatchcase(ref, glob) for glob in globs)]
-    return tuple(dict.fromkeys(refs))

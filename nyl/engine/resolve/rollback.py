@@ -4,7 +4,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property, partial
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
@@ -16,15 +16,16 @@ from nyl.engine.prepare.source_commit import confirm_reachable
 from nyl.engine.recovery.inheritance import sort_runs
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.dead_runs import dead_runs
-from nyl.git.ancestry import is_ancestor, merge_base, precedes
+from nyl.git.ancestry import fetch_merge_base, is_ancestor, last_change, precedes, search_history
 from nyl.git.commit_facts import parse_commit
+from nyl.git.remote.shallow import boundary
 from nyl.git.worktree.snapshots import base_of
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import EnvironmentRecord
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.state.store import StateStore
 
-_OVERRIDE = re.compile(rb"^\s*sourceOverride:", re.MULTILINE)
+_OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
 _BRANCHES = "refs/heads/"
 _BRANCH_VARIABLES = ("CI_COMMIT_BRANCH", "BUILDKITE_BRANCH", "BUILD_SOURCEBRANCH", "BRANCH_NAME")
 """The branch of a detached checkout in GitLab, Buildkite, Azure Pipelines and Jenkins."""
@@ -36,26 +37,32 @@ class Deployed:
     def __init__(self, commit: str, store: StateStore, desired: str | None) -> None:
         self.commit = commit
         self._access = store.access
-        self._desired = desired
+        self.desired = desired
+
+    def resolve_snapshot(self, *, fetch: bool = False) -> None:
+        """Replace a snapshot with its base commit. Snapshots are in the state's history, which may need a `fetch`."""
+        repository = self._access.repository
+        if fetch and repository.is_shallow and repository.resolve(self.commit) is None:
+            self._access.remote.fetch_commits([self.commit], 1)
+        self.commit = base_of(repository.git("cat-file", "commit", self.commit).stdout) or self.commit
 
     @property
     def recorded_at(self) -> float:
         """The latest time at which it may have been deployed, in seconds since the epoch."""
-        return int(self._transition.split()[0]) if self._transition else math.inf
+        if self.desired is None:
+            return math.inf
+        # Without the state's history, this finds a later commit, whose time is still an upper bound.
+        path = f":(top,literal){self._access.paths.environment}"
+        found = self._access.repository.checked("rev-list", "-1", "--timestamp", self.desired, "--", path)
+        return int(found.split()[0]) if found else math.inf
 
     @property
     def may_be_override(self) -> bool:
-        """Whether --source may have selected it. A run ref does not record that."""
-        return self._desired is None or _OVERRIDE.search(self._transition) is not None
-
-    @cached_property
-    def _transition(self) -> bytes:
-        """The time and message of the transition commit that recorded it."""
-        if self._desired is None:
-            return b""
-        path = f":(top,literal){self._access.paths.environment}"
-        found = self._access.repository.checked("rev-list", "-1", "--format=%ct%n%B", self._desired, "--", path)
-        return found.partition(b"\n")[2]
+        """Whether --source may have selected it. A run ref does not record that. May fetch the state's history."""
+        if self.desired is None:
+            return True
+        transition = last_change(self._access.remote, self.desired, self._access.paths.environment)
+        return transition is not None and _OVERRIDE.search(self._access.message(transition)) is not None
 
 
 def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
@@ -76,9 +83,9 @@ def deployed_commits(
         recorded[snapshot.environment_record.source_commit] = snapshot.desired_commit
     for commit, desired in recorded.items():
         if commit and commit != current:
-            # Snapshots are archived in the state repository.
-            content = store.access.repository.git("cat-file", "commit", commit).stdout
-            yield Deployed(base_of(content) or commit, store, desired)
+            deployed = Deployed(commit, store, desired)
+            deployed.resolve_snapshot()
+            yield deployed
 
 
 def _source_commits(runs: Mapping[str, RunRef]) -> list[str]:
@@ -118,6 +125,7 @@ class _Guard:
         self._remote = SourceRemote(workspace)
         self._repository = workspace.repository
         self._facts = parse_commit(commit, workspace.objects.read(commit))
+        self._is_older = cache(partial(precedes, self._repository, self._remote.refs, commit, refs=()))
         self.warnings: dict[str, Diagnostic] = {}
 
     def check(self, deployed: Deployed) -> None:
@@ -126,28 +134,33 @@ class _Guard:
             return
         is_pinned = self._declared.commit is not None
         if is_pinned or self._is_pinned_upstream(other):
-            self._check_declaration(other)
+            self._check_declaration(deployed)
         if is_pinned or other in self._facts.parents or self._contains(other):
             return
         if revision is not None:
-            self._check_declaration(other)
+            self._check_declaration(deployed)
             self._check_followed(revision, deployed)
-        elif self._environment.allow_unprotected_source or deployed.may_be_override:
-            self._check_branch(other)
+        elif not (self._is_new_tip(deployed) or self._is_own_tip(deployed) or self._succeeds(other)):
+            self._check_checkout(deployed)
+
+    def _check_checkout(self, deployed: Deployed) -> None:
+        deployed.resolve_snapshot(fetch=True)
+        if self._contains(deployed.commit):
+            return
+        if self._environment.allow_unprotected_source or deployed.may_be_override:
+            self._check_branch(deployed.commit, deployed.desired)
         else:
             self._check_protected(deployed)
 
     def _check_protected(self, deployed: Deployed) -> None:
         """Reject every ancestor of the deployed commit, even after a force push."""
-        if self._is_new_tip(deployed):
-            return
         is_older = self._precedes(deployed.commit)
         if is_older:
             raise self._superseded("is older than", deployed.commit)
         if is_older is None and self._workspace.is_local and not self._repository.is_shallow:
             raise self._superseded("does not contain", deployed.commit)
 
-    def _check_branch(self, deployed: str) -> None:
+    def _check_branch(self, deployed: str, as_of: str | None) -> None:
         """Allow switching branches, but rejects a checkout that is behind its own branch."""
         branch = self._branch
         # Offline, the known branch tips may be as outdated as the checkout.
@@ -160,38 +173,41 @@ class _Guard:
                 return
             if self._commit not in tips.values():
                 raise self._superseded("is older than", deployed)
-        for tip in self._remote.current_tips(branch):
+        for tip in self._remote.current_tips(branch, as_of=as_of):
             if self._contains(tip) or (is_older := self._precedes(deployed)) is None:
                 continue
-            shared = merge_base(self._repository, tip, deployed)
-            if shared is not None and not self._contains(shared) and (is_older or not self._once_had(branch, shared)):
+            shared = fetch_merge_base(self._remote.refs, tip, deployed)
+            if shared is None or search_history(self._remote.refs, shared, [self._commit]):
+                continue
+            if is_older or not self._once_had(branch, shared):
                 raise self._superseded("is older than" if is_older else "does not contain", deployed)
 
     def _check_followed(self, revision: str, deployed: Deployed) -> None:
         """Reject a run that another one overtook after it had resolved the revision."""
         if self._is_new_tip(deployed):
             return
-        tips = self._remote.revision_tips(revision)
+        tips = self._remote.revision_tips(revision, deployed.desired)
         if not all(map(self._contains, tips)) and self._precedes(deployed.commit):
             raise self._superseded("is older than", deployed.commit)
 
-    def _check_declaration(self, deployed: str) -> None:
+    def _check_declaration(self, deployed: Deployed) -> None:
         """Reject a `source` field that a newer commit has replaced, unless this checkout changed it too."""
         head = self._workspace.head
         if head is None:
             return
         for ref in filter(None, (self._remote.default_pattern, self._branch)):
-            for tip in self._remote.current_tips(ref):
+            for tip in self._remote.current_tips(ref, as_of=deployed.desired):
                 if tip == head:
                     return
                 newer = self._declared_at(tip)
                 if newer is None or newer == self._declared:
                     continue
-                precedes(self._repository, self._remote.refs, head, tip, (ref,))  # deepens a shallow clone
-                is_outdated = self._declared_at(merge_base(self._repository, head, tip) or head) == self._declared
-                if is_outdated and (newer.commit == deployed or self._precedes(deployed)):
+                base = fetch_merge_base(self._remote.refs, head, tip) or head
+                is_outdated = self._declared_at(base) == self._declared
+                deployed.resolve_snapshot(fetch=is_outdated)
+                if is_outdated and (newer.commit == deployed.commit or self._precedes(deployed.commit)):
                     relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
-                    raise self._superseded(relation, deployed)
+                    raise self._superseded(relation, deployed.commit)
 
     def _is_pinned_upstream(self, deployed: str) -> bool:
         """Return whether the default branch pins the deployed commit, as far as that is known without a round trip."""
@@ -203,8 +219,20 @@ class _Guard:
 
         This spares an up-to-date shallow clone from fetching history. A timestamp alone would trust every clock.
         """
-        is_tip = self._commit in self._workspace.watched_refs.fetched.values()
-        return is_tip and self._is_missing(deployed.commit) and self._facts.committed_at > deployed.recorded_at
+        other = deployed.commit
+        return (
+            self._workspace.watched_refs.is_tip(self._commit)
+            and (self._is_missing(other) or other in boundary(self._repository))
+            and self._facts.committed_at > deployed.recorded_at
+        )
+
+    def _is_own_tip(self, deployed: Deployed) -> bool:
+        """Return whether the checkout may switch branches and is up to date with its own, which needs no history."""
+        if not (self._environment.allow_unprotected_source and self._repository.is_shallow) or self._remote.is_embedded:
+            return False
+        if self._branch is None:
+            return self._remote.current_tips(self._remote.default_pattern, as_of=deployed.desired) == [self._commit]
+        return all(map(self._contains, self._remote.current_tips(self._branch, as_of=deployed.desired)))
 
     def _is_missing(self, commit: str) -> bool:
         return self._workspace.objects.resolve(commit) is None
@@ -212,14 +240,18 @@ class _Guard:
     def _contains(self, other: str) -> bool:
         return not self._is_missing(other) and is_ancestor(self._repository, other, [self._commit])
 
+    def _succeeds(self, deployed: str) -> bool:
+        """Return whether a shallow clone's missing history contains the deployed commit."""
+        return self._repository.is_shallow and self._is_older(deployed) is False and self._contains(deployed)
+
     def _precedes(self, deployed: str) -> bool | None:
         remote, name = self._remote, self._environment.name
-        is_older = precedes(self._repository, remote.refs, self._commit, deployed, (remote.default_pattern,))
+        is_older = self._is_older(deployed)
         if is_older is None:
             self.warnings[deployed] = Diagnostic(
                 Code.SOURCE_MISSING,
-                f"Cannot check for a rollback: {name} was reconciled at commit {deployed}, which was not found in "
-                f"{remote.description}.",
+                f"Cannot check for a rollback: {name} was reconciled at commit {deployed}, whose history was not "
+                f"found in {remote.description}.",
                 f"if {self._commit} is outdated, run `git pull`, then `nyl reconcile -e {name}`",
                 Severity.WARNING,
                 name,
@@ -241,9 +273,8 @@ class _Guard:
     @cached_property
     def _branch(self) -> str | None:
         """The full name of the checkout's branch, if known."""
-        attached = self._repository.git("symbolic-ref", "--quiet", "HEAD").stdout.decode(errors="surrogateescape")
-        if attached:
-            return attached.strip()
+        if self._remote.attached_branch:
+            return self._remote.attached_branch
         names = filter(None, map(self._workspace.environ.get, _BRANCH_VARIABLES))
         refs = (_BRANCHES + name.removeprefix(_BRANCHES) for name in names)
         return next((ref for ref in refs if ref in self._remote.refs.list(ref)), None)

@@ -16,6 +16,7 @@ from nyl.git.config import parse_config
 from nyl.git.objects import ObjectReader
 from nyl.git.own_place import ORIGIN
 from nyl.git.refs import is_local, without_credentials
+from nyl.git.remote.shallow import FULL_DEPTH
 from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
 
@@ -114,7 +115,8 @@ class Clones:
         if remote.repository.resolve(commit) is None:
             if self._offline:
                 raise _unavailable(f"Commit {commit} is not available with --local.")
-            remote.fetch("refs/heads/*", "refs/tags/*")
+            if not self._project.is_shallow:
+                remote.fetch_depth(FULL_DEPTH, "refs/heads/*", "refs/tags/*")  # for `git describe` and `git log`
             if not fetch_commit(remote.repository, remote, commit):
                 raise _unavailable(f"Commit {commit} was not found in {remote.description}.")
         return remote.repository

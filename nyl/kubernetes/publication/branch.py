@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.ancestry import is_ancestor
+from nyl.git.ancestry import fetch_commit, is_ancestor
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.remotes import Remote
 from nyl.git.trees import TreeEntry, TreeListing
@@ -35,6 +35,13 @@ class BranchPlace(Struct, frozen=True):
     def branch(self) -> str:
         """The branch without `refs/heads/`."""
         return self.ref.removeprefix("refs/heads/")
+
+    def fetch_head(self) -> str | None:
+        """Fetch the branch's commit. A branch that the user tracks needs its new history too, for `git pull`."""
+        refs = self.refs
+        tracking = refs.tracking_ref(self.ref) if isinstance(refs, Remote) and refs.repository.is_shallow else None
+        is_tracked = tracking is not None and refs.repository.resolve(tracking) is not None
+        return (refs.fetch(self.ref) if is_tracked else refs.fetch_depth(1, self.ref)).get(self.ref)
 
     def __str__(self) -> str:
         return f"{self.branch} of {self.refs.description}"
@@ -100,7 +107,10 @@ class PublishedFolder:
         return digests | {path: facts[oid].sha256 for path, oid in unknown.items()}
 
     def at(self, commit: str) -> "PublishedFolder | None":
-        """Return the same directory at another commit, or None if that commit is not available locally."""
+        """Return the same directory at another commit, or None if that commit is unavailable."""
+        refs = self.place.refs
+        if refs.repository.is_shallow and not self.is_cached:
+            fetch_commit(refs.repository, refs, commit)
         resolved = self._reader.resolve(commit)
         return None if resolved is None else PublishedFolder(self.place, self._reader, resolved, is_cached=True)
 
@@ -156,7 +166,7 @@ class FolderEntries:
 
 def read_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:
     """Fetch the current branch head. Raises NYL-REMOTE-UNAVAILABLE."""
-    return PublishedFolder(place, reader, place.refs.fetch(place.ref).get(place.ref))
+    return PublishedFolder(place, reader, place.fetch_head())
 
 
 def cached_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:

@@ -8,7 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.faults import point
 from nyl.core.wording import counted
-from nyl.git.ancestry import is_ancestor
+from nyl.git.ancestry import search_history
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.config import Identity
 from nyl.git.remote.obstacles import explain_push_failure
@@ -60,12 +60,12 @@ def push_tree_changes(
 def _was_pushed(place: BranchPlace, commit: str, result: PushResult) -> bool:
     """Check whether an unconfirmed push reached the branch."""
     try:
-        tip = place.refs.fetch(place.ref).get(place.ref)
+        tip = place.fetch_head()
+        return tip is not None and bool(search_history(place.refs, commit, [tip], [place.ref]))
     except NylError as error:
         if result.answered and result.tries == 1:
             raise
         raise _unknown_outcome(place, commit, error) from error
-    return tip is not None and is_ancestor(place.refs.repository, commit, [tip])
 
 
 def _unknown_outcome(place: BranchPlace, commit: str, error: NylError) -> NylError:
@@ -78,7 +78,7 @@ def _unknown_outcome(place: BranchPlace, commit: str, error: NylError) -> NylErr
 
 
 def _push_error(place: BranchPlace, expected: str | None, result: PushResult) -> NylError:
-    head = place.refs.fetch(place.ref).get(place.ref)
+    head = place.fetch_head()
     if head != expected:
         return NylError(
             Code.PUBLISH_OUTPACED,

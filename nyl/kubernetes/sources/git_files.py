@@ -40,7 +40,7 @@ class GitFiles:
         """Fetch a tag and return its commit, or None. Raises NYL-URL-REFUSED and NYL-REMOTE-UNAVAILABLE."""
         with self._lock:
             remote, reader = self._remote(url)
-            oid = remote.fetch(f"refs/tags/{tag}").get(f"refs/tags/{tag}")
+            oid = remote.fetch_depth(1, f"refs/tags/{tag}").get(f"refs/tags/{tag}")
             return reader.resolve(oid) if oid is not None else None
 
     def close(self) -> None:
