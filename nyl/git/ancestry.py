@@ -94,12 +94,17 @@ def precedes(repository: Repository, remote: RefStore, commit: str, other: str, 
 
     Raises NYL-REMOTE-UNAVAILABLE.
     """
-    if repository.is_shallow and repository.resolve(other) is None:
-        # The commits are usually close, so that one round trip connects them.
-        remote.fetch_commits({other} | (boundary(repository) & {commit}), _DEPTHS[0])
+    fetch_nearby(remote, other, [commit])
     if not fetch_commit(repository, remote, other):
         return None
     return search_history(remote, commit, [other], (*refs, *_BRANCHES_AND_TAGS))
+
+
+def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
+    """Try to fetch a missing commit and connect it to `local` commits of a shallow clone, in one round trip."""
+    repository = remote.repository
+    if local and repository.is_shallow and repository.resolve(commit) is None:
+        remote.fetch_commits({commit, *boundary(repository).intersection(local)}, _DEPTHS[0])
 
 
 def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:

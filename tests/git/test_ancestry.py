@@ -1,3 +1,5 @@
+from random import Random
+
 import pytest
 
 from nyl.core.codes import Code
@@ -5,8 +7,10 @@ from nyl.core.diagnostics import NylError
 from nyl.git.ancestry import fetch_commit, is_ancestor, is_reachable, precedes
 from nyl.git.commits import CommitSpec, CommitWriter, Earlier
 from nyl.git.remote.embedded import EmbeddedRemote
+from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.remotes import Remote
 from tests.git.building import ME, Scene
+from tests.support.worlds.source_history import add_commits
 
 _MAIN = "refs/heads/main"
 
@@ -116,3 +120,38 @@ def test_an_older_commit_brings_no_more_history_than_shows_it(scene: Scene) -> N
     shallow = scene.open(scene.clone("shallow", "--depth=1"))
     assert precedes(shallow, Remote(shallow, "origin"), tip, recorded, [_MAIN]) is False
     assert shallow.resolve(scene.first) is None
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_shallow_results_match_the_full_history_despite_merges_and_wrong_clocks(scene: Scene, seed: int) -> None:
+    random, specs = Random(seed), [CommitSpec(b"Start", ME, 1, (scene.first,))]
+    for number in range(1, 400):
+        parents = {max(number - 3, 0), *([random.randrange(number)] if random.random() < 0.03 else [])}
+        specs.append(CommitSpec(b"%d" % number, ME, random.randrange(1, 10**9), tuple(map(Earlier, parents))))
+    commits = CommitWriter(scene.open()).write(specs)
+    scene.git("push", "-q", "origin", *(f"{tip}:refs/heads/at-{tip}" for tip in commits[-3:]))
+    for number in range(4):
+        shallow = scene.open(scene.clone(f"clone{number}", "--depth=1", f"--branch=at-{commits[-1]}"))
+        remote, (commit, other) = Remote(shallow, "origin"), sorted(random.sample(commits, 2), key=commits.index)
+        assert fetch_commit(shallow, remote, commit)
+        assert precedes(shallow, remote, commit, other, []) is (commit in scene.git("rev-list", other))
+
+
+def test_a_remote_that_rejects_commit_ids_is_searched_by_ref(scene: Scene) -> None:
+    old, *_ = add_commits(scene.origin, scene.environ, 50)
+    shallow = scene.open(scene.clone("shallow", "--depth=2", "--config=protocol.version=0"))
+    assert is_reachable(shallow, Remote(shallow, "origin"), old, [_MAIN])
+
+
+def test_unavailable_history_leaves_the_order_unknown(scene: Scene) -> None:
+    old, _, tip = add_commits(scene.origin, scene.environ, 3)
+    shallow = scene.open(scene.clone("shallow", "--depth=1"))
+    assert fetch_commit(shallow, Remote(shallow, "origin"), old)
+    assert precedes(shallow, EmbeddedRemote(shallow), old, tip, []) is None
+
+
+def test_a_mirror_fetches_a_commit_without_history(scene: Scene) -> None:
+    commits = add_commits(scene.origin, scene.environ, 50)
+    remote = mirror(scene.open(), scene.folder / "cache", f"file://{scene.origin}")
+    assert fetch_commit(remote.repository, remote, commits[40])
+    assert remote.repository.checked("rev-list", "--count", "--all") == b"1\n"

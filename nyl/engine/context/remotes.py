@@ -8,7 +8,7 @@ from functools import cached_property
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.context.workspace import Workspace
-from nyl.git.ancestry import Reachability, deepening, fetch_commit
+from nyl.git.ancestry import Reachability, deepening, fetch_commit, fetch_nearby
 from nyl.git.objects import ObjectReader
 from nyl.git.own_place import ORIGIN
 from nyl.git.refs import check_ref_name
@@ -199,6 +199,7 @@ class SourceRemote:
 
     def pinned(self, commit: str, revision: str) -> str:
         """Return a pinned commit, fetching it if necessary. Raises NYL-SOURCE-MISSING."""
+        fetch_nearby(self.refs, commit, self.known_tips(self._candidates(revision)))
         if self.objects.resolve(commit) is None:
             self.tips(self.revision_ref(revision))
         return self._commit(commit)

@@ -80,7 +80,7 @@ def test_a_pin_behind_the_tip_fetches_recent_history_only(world: World, server: 
     world.environment(source={"revision": "main", "commit": history[-10]}).commit()
     clone = actions_checkout(world, server)
     world.plan(cwd=clone)
-    assert server.round_trips() <= 3
+    assert server.round_trips() == 2
     assert fetched(world, clone, history) < 50
 
 
