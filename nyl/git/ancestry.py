@@ -72,9 +72,9 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
     known = tuple(dict.fromkeys(tips))
     if commit in known:
         return True
-    if not known or repository.resolve(commit) is None:
-        return False
-    return not _rev_list(repository, [commit], known, "--max-count=1")
+    oid = repository.resolve(commit) if known else None
+    # Walk from the tips. Excluding them instead would stop early if commit times are out of order.
+    return oid is not None and oid in _rev_list(repository, known, [f"{oid}^@"])
 
 
 def merge_base(repository: Repository, commit: str, other: str) -> str | None:
@@ -153,8 +153,8 @@ def _cut_off(repository: Repository, tips: Iterable[str], excluded: Iterable[str
     return {oid: times[oid] for oid, parents in stored_parents(repository, times).items() if parents}
 
 
-def _rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[str], option: str) -> list[str]:
+def _rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[str], *options: str) -> list[str]:
     """List commits, skipping missing ones. `--missing` disables the lazy fetches of a partial clone."""
     revisions = "".join(f"{revision}\n" for revision in (*tips, *(f"^{oid}" for oid in excluded)))
-    options = (option, "--ignore-missing", "--missing=allow-any", "--stdin")
+    options = (*options, "--ignore-missing", "--missing=allow-any", "--stdin")
     return repository.checked("rev-list", *options, stdin=revisions.encode()).decode().splitlines()

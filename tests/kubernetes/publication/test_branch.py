@@ -37,6 +37,14 @@ def read(repository: Repository, prefix: str = "dev") -> PublishedFolder:
     return read_head(place(Remote(repository, "origin"), prefix), ObjectReader(repository))
 
 
+def test_a_shallow_clone_fetches_older_commits_on_demand(scene: Scene) -> None:
+    old, skipped, _ = (publish(scene, dev__a=text) for text in ("old", "skipped", "new"))
+    repository = scene.open(scene.clone("shallow", "--depth=1"))
+    former = read(repository).at(old)
+    assert former is not None
+    assert (former.read("a"), repository.resolve(skipped)) == (b"old", None)
+
+
 def test_it_is_read_at_the_head_that_the_remote_has_now(scene: Scene) -> None:
     publish(scene, dev__a="old")
     repository = scene.open()
