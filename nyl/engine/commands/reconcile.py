@@ -60,6 +60,7 @@ def reconcile(
     before the first run.
     """
     identity = commit_identity(workspace, request.author)
+    workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     named = units_by_environment(request.units, invocation.order)
     plans = read_plan_file(request.plan, project_digest(workspace), invocation.order) if request.plan else {}

@@ -49,7 +49,9 @@ class Offline(EmbeddedRemote):
         tracked, fetched = {}, {}
         for ref, commit in list_refs(self.repository, *filter(None, (f"{FETCHED}/", tracking))).items():
             if ref.startswith(FETCHED):
-                fetched[ref.removeprefix(f"{FETCHED}/").partition("/")[2]] = commit
+                name = ref.removeprefix(f"{FETCHED}/").partition("/")[2]
+                if name not in fetched or ref == self._original.kept_ref(name):
+                    fetched[name] = commit
             elif ref != f"{tracking}HEAD":
                 tracked[_BRANCHES + ref.removeprefix(tracking)] = commit
         own = {} if self._is_mirror else super().list(*patterns)
