@@ -11,6 +11,7 @@ from msgspec import Struct
 from nyl.core.strict_json import finite, no_constant
 from nyl.core.tool_result import ToolResult
 from nyl.units.outcomes import FailureCategory
+from nyl.units.streams.excerpts import Excerpt
 from nyl.units.terraform.binary import check_version
 from nyl.units.terraform.changes import JSON_HOOKS, PlanUnreadable, ShownPlan, is_supported_format, read_plan
 from nyl.units.terraform.declarations import check_declarations, warn_withheld
@@ -101,10 +102,13 @@ def plan_text(workdir: Workdir, plan: SavedPlan) -> str:
     """Return the human-readable plan, truncated if it is very long."""
     if plan.is_empty:
         return ""
-    result = workdir.read("show", "-no-color", str(plan.file))
+    excerpt = Excerpt(2 * _MAX_PLAN_CHARACTERS, _HEADING.encode())
+    result = workdir.read("show", "-no-color", str(plan.file), capture_filter=excerpt)
     if result.exit_code != 0:
         raise workdir.failed("show", result)
-    return bounded(workdir.context.readable(result.stdout), _MAX_PLAN_CHARACTERS)
+    text = workdir.context.readable(result.stdout + excerpt.rest)
+    # An excerpt always needs the truncation notice, even if it is short.
+    return bounded(text, min(_MAX_PLAN_CHARACTERS, len(text) - 1) if excerpt.truncated else _MAX_PLAN_CHARACTERS)
 
 
 def bounded(text: str, most: int) -> str:

@@ -122,10 +122,17 @@ class Workdir(Struct, frozen=True, dict=True):
         result = self.context.run(argv, variables=self.variables, cwd=self.folder, translate=translate)
         return self._check_result(result)
 
-    def read(self, *arguments: str, variables: Mapping[str, str] = PRIVATE) -> ToolResult:
+    def read(
+        self,
+        *arguments: str,
+        variables: Mapping[str, str] = PRIVATE,
+        capture_filter: Callable[[bytes], bytes] | None = None,
+    ) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start."""
         merged = {**self.variables, **variables}
-        result = self.context.run(self._argv(arguments), variables=merged, cwd=self.folder, capture_stdout=True)
+        result = self.context.run(
+            self._argv(arguments), variables=merged, cwd=self.folder, capture_stdout=True, capture_filter=capture_filter
+        )
         return self._check_result(result)
 
     def read_json(self, *arguments: str, **hooks: Any) -> Any:
@@ -133,6 +140,8 @@ class Workdir(Struct, frozen=True, dict=True):
         result = self.read(*arguments)
         if result.exit_code != 0:
             raise self.failed(arguments[0], result)
+        if result.truncated:
+            raise TerraformError(f"{self.binary.program} {arguments[0]} printed more than 64 MiB; split the module")
         try:
             return json.loads(result.stdout, **hooks)
         except (ValueError, RecursionError):
