@@ -1,6 +1,7 @@
 """Which files a glob selects, and which it must not."""
 
 from typing import cast
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -156,3 +157,10 @@ def test_a_name_selects_itself_or_all_that_lies_below_it(paths: frozenset[str], 
     else:
         with pytest.raises(NylError):
             matched(name, content(*files))
+
+
+def test_a_glob_is_compared_only_with_paths_that_have_its_literal_prefix() -> None:
+    files = content(*(f"inputs/unit{number}.txt" for number in range(100)))
+    with patch("pathspec.PathSpec.match_file", return_value=True) as compare:
+        assert matched("inputs/unit7.*", files) == ["inputs/unit7.txt"]
+    assert compare.call_count == 1
