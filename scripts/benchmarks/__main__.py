@@ -14,6 +14,7 @@ from scripts.benchmarks import peers
 from scripts.benchmarks.comments import commented_plan
 from scripts.benchmarks.drivers import drivers
 from scripts.benchmarks.growth import growth
+from scripts.benchmarks.large_outputs import large_chart, plan_memory
 from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
 from scripts.benchmarks.network import network
 from scripts.benchmarks.rows import Bench, Row
@@ -209,7 +210,9 @@ BENCHMARKS = {
     "comments": comments,
     "hooks": hooks,
     "trees": trees,
+    "large-chart": large_chart,
     "drivers": drivers,
+    "plan-memory": plan_memory,
     "terragrunt": terragrunt,
     "scheduling": scheduling,
 }
