@@ -22,7 +22,7 @@ from nyl.engine.prepare.environment import (
     prepare_environment,
     render_environment,
 )
-from nyl.engine.prepare.source_commit import Source, check_snapshot_source, decide_source
+from nyl.engine.prepare.source_commit import Source, check_snapshot_source, decide_source, watch_sources
 from nyl.git.config import Identity
 from nyl.git.worktree.snapshots import WorktreeSnapshot, capture
 from nyl.project.resources import Environment, EnvironmentSource
@@ -100,6 +100,7 @@ def open_invocation(
             f"--source takes exactly one environment, but {names} are selected.",
             "select one environment with -e",
         )
+    watch_sources(workspace, selected)
     snapshot = _capture(workspace, selected[0]) if choice.worktree else None
     sources = SourceProjects(workspace, author)
     rendered: dict[str, RenderedEnvironment] = {}
