@@ -98,7 +98,9 @@ class States:
         """List the default state refs on the remote that belong to no declared environment, by environment name."""
         declared, remote = self.workspace.worktree.environments, SourceRemote(self.workspace).refs
         listing = self._fetcher.cached(remote, [_DEFAULT.desired_ref])
-        if listing is None:
+        if listing is None and self._batch is None and isinstance(remote, Remote):
+            listing = self._fetcher.fetch(remote, _DEFAULT, RefPatterns((_DEFAULT.desired_ref,)))
+        elif listing is None:
             listing = remote.list(_DEFAULT.desired_ref)
         refs = listing.keys() - {environment.state.desired_ref for environment in declared.values()}
         names = {ref.split("/")[-2] for ref in refs} - declared.keys()
