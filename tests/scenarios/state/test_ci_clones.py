@@ -122,6 +122,15 @@ def test_missing_history_is_an_error_offline(reconciled: World) -> None:
     assert "This clone is shallow" in reconciled.nyl("history", "-e", "dev", "--local", cwd=clone, exits=1).stderr
 
 
+def test_local_work_is_published_from_a_shallow_clone(reconciled: World) -> None:
+    reconciled.unit("cache", idempotent=True).commit()
+    clone = reconciled.clone("ci", "--depth=1")
+    reconciled.plan(cwd=clone)
+    reconciled.reconcile("--local", cwd=clone)
+    reconciled.nyl("state", "publish", "-e", "dev", cwd=clone)
+    assert reconciled.stored("observed/units/cache.yaml")
+
+
 def test_a_shallow_clone_tells_new_commits_from_a_rewrite(reconciled: World) -> None:
     clone = reconciled.clone("ci", "--depth=1")
     reconciled.plan(cwd=clone)
