@@ -3,11 +3,13 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 
-from nyl.git.ancestry import MAX_SHALLOW_TIPS, Reachability, is_ancestor, search_history
+from nyl.git.ancestry import MAX_SHALLOW_TIPS, Reachability, deepening, is_ancestor, search_history
 from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
 from nyl.git.updates import RefStore
 
 _LATEST_REFS = 30
+_REFS_PER_FETCH = 4000
+"""Keeps each fetch well within the network timeout."""
 
 
 def search_refs(
@@ -34,6 +36,9 @@ def search_refs(
         return Reachability(True, searched)
     for tips in _likeliest_first(matched, listing.get("HEAD")):
         missing = sorted(tips - local)
+        if len(missing) > _REFS_PER_FETCH // 2:
+            # So many refs need the shared history. Fetched separately, it arrives once and in bounded steps.
+            list(deepening(remote, commit))
         if not remote.fetch_commits(missing, 1 if len(missing) <= MAX_SHALLOW_TIPS else FULL_DEPTH):
             # The remote rejects commit IDs, or a ref has moved since the listing.
             current = _matching(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
@@ -51,5 +56,8 @@ def _likeliest_first(refs: Mapping[str, str], default_tip: str | None) -> Iterat
     """Yield the tips in groups: the default branch, the highest-numbered pull requests or versions, and the rest."""
     if default_tip is not None and default_tip in refs.values():
         yield {default_tip}
-    tips = [refs[ref] for ref in sorted(refs, key=lambda ref: (len(ref), ref)) if refs[ref] != default_tip]
-    yield from map(set, filter(None, (tips[-_LATEST_REFS:], tips[:-_LATEST_REFS])))
+    latest = sorted(refs, key=lambda ref: (len(ref), ref), reverse=True)
+    tips = list(dict.fromkeys(refs[ref] for ref in latest if refs[ref] != default_tip))
+    yield set(tips[:_LATEST_REFS])
+    for start in range(_LATEST_REFS, len(tips), _REFS_PER_FETCH):
+        yield set(tips[start : start + _REFS_PER_FETCH])
