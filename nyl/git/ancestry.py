@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from nyl.git.remote.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.git.repository import Repository
+from nyl.git.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.git.updates import RefStore
 
 MAX_SHALLOW_TIPS = 100

@@ -18,7 +18,7 @@ from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.dead_runs import dead_runs
 from nyl.git.ancestry import fetch_merge_base, is_ancestor, last_change, precedes, search_history
 from nyl.git.commit_facts import parse_commit
-from nyl.git.remote.shallow import boundary
+from nyl.git.shallow import boundary
 from nyl.git.worktree.snapshots import base_of
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import EnvironmentRecord

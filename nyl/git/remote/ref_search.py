@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from nyl.git.ancestry import MAX_SHALLOW_TIPS, Reachability, deepening, is_ancestor, search_history
-from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
+from nyl.git.shallow import FULL_DEPTH, stored_parents
 from nyl.git.updates import RefStore
 
 _LATEST_REFS = 30

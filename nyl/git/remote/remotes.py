@@ -23,8 +23,8 @@ from nyl.git.remote.network import (
     succeeded,
     unavailable,
 )
-from nyl.git.remote.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.repository import Repository
+from nyl.git.shallow import boundary, is_boundary_locked, preserving_history, remove_from_boundary
 from nyl.git.updates import PushResult, RefStatus, RefUpdate, always, matching
 
 _STALE_LOCK_SECONDS = 2.0

@@ -25,7 +25,7 @@ class WatchedRefs:
 
     def is_tip(self, commit: str) -> bool:
         """Check whether a fetched or listed ref points to the commit."""
-        return any(commit in refs.values() for refs in (self.fetched, *self.listings.values()))
+        return commit in self.fetched.values() or any(commit in refs.values() for refs in self.listings.values())
 
 
 class WatchingRemote(Remote):

@@ -16,8 +16,8 @@ from nyl.git.config import parse_config
 from nyl.git.objects import ObjectReader
 from nyl.git.own_place import ORIGIN
 from nyl.git.refs import is_local, without_credentials
-from nyl.git.remote.shallow import FULL_DEPTH
 from nyl.git.repository import Repository
+from nyl.git.shallow import FULL_DEPTH
 from nyl.git.trees import TreeListing
 
 if TYPE_CHECKING:

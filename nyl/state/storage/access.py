@@ -11,8 +11,8 @@ from nyl.git.commits import CommitWriter
 from nyl.git.process import WaitNotice
 from nyl.git.remote.embedded import EmbeddedRemote
 from nyl.git.remote.remotes import Remote
-from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
 from nyl.git.repository import Repository
+from nyl.git.shallow import FULL_DEPTH, stored_parents
 from nyl.git.updates import PushResult, RefStore, RefUpdate
 from nyl.git.worktree.snapshots import snapshot_of
 from nyl.state.encoding.codec import Origin, corrupt

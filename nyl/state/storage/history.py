@@ -7,7 +7,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.remote.shallow import FULL_DEPTH, stored_parents
+from nyl.git.shallow import FULL_DEPTH, stored_parents
 from nyl.state.model.commit_message import ENVIRONMENT, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.renames import environment_names
 from nyl.state.model.snapshot import StateSnapshot

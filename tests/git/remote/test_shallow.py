@@ -7,8 +7,8 @@ import pytest
 
 from nyl.core.clock import SystemClock
 from nyl.git.remote.remotes import Remote
-from nyl.git.remote.shallow import FULL_DEPTH
 from nyl.git.repository import Repository
+from nyl.git.shallow import FULL_DEPTH
 from tests.support.worlds.ci_clones import serve_origin, shallow_clone
 from tests.support.worlds.world import World
 
