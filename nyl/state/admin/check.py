@@ -88,6 +88,8 @@ _CODECS: Mapping[FileRole, Codec[Any]] = {
     FileRole.DESIRED: codec.DESIRED_UNIT,
     FileRole.OBSERVED: codec.OBSERVED_UNIT,
     FileRole.OBSERVATION: codec.OBSERVATION,
+    FileRole.ATTESTATIONS: codec.ATTESTATIONS,
+    FileRole.PROMOTION: codec.PROMOTION_RECORD,
 }
 
 

@@ -10,13 +10,16 @@ from msgspec import DecodeError, Struct, json
 from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
 from nyl.state.model import documents as model
+from nyl.state.model.attestations import Attestations
+from nyl.state.model.promotions import PromotionRecord
 
 _T = TypeVar("_T")
 Trees = tuple[str | None, str | None]
 """The tree ids of the state directory in a desired and an observed commit."""
 
-_FIELDS = [kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ == model.__name__]
-_VERSION = f"{__version__}/{crc32(repr(_FIELDS).encode()):08x}"
+_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
+_FIELDS = [kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _MODULES]
+_VERSION = f"{__version__}/{crc32(repr(sorted(_FIELDS)).encode()):08x}"
 
 
 class Section(Struct, Generic[_T], frozen=True):
@@ -36,6 +39,8 @@ class CachedState(Struct, frozen=True):
     observed: Section[model.ObservedUnit] = Section()
     observations: Section[model.Observation] = Section()
     """By type and unit."""
+    attestations: Section[Attestations] = Section()
+    promotions: Section[PromotionRecord] = Section()
 
 
 class StateCache:

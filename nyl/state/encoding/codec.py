@@ -9,8 +9,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import field_path
 from nyl.state.encoding.fields import Malformed, from_plain, to_plain
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.coordination import Checkpoint, Lease, Run, Signal
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, Observation, ObservedUnit, StateRecord
+from nyl.state.model.promotions import PromotionRecord
 
 API_VERSION = "gitops.nyl/v1"
 
@@ -29,12 +31,25 @@ ENVIRONMENT_RECORD = Codec("EnvironmentRecord", EnvironmentRecord)
 DESIRED_UNIT = Codec("DesiredUnit", DesiredUnit)
 OBSERVED_UNIT = Codec("ObservedUnit", ObservedUnit)
 OBSERVATION = Codec("Observation", Observation)
+ATTESTATIONS = Codec("Attestations", Attestations)
+PROMOTION_RECORD = Codec("PromotionRecord", PromotionRecord)
 CHECKPOINT = Codec("ObservedUnit", Checkpoint)
 LEASE = Codec("Lease", Lease)
 RUN = Codec("Run", Run)
 SIGNAL = Codec("Signal", Signal)
 
-KINDS = ("StateRecord", "EnvironmentRecord", "DesiredUnit", "ObservedUnit", "Observation", "Lease", "Run", "Signal")
+KINDS = (
+    "StateRecord",
+    "EnvironmentRecord",
+    "DesiredUnit",
+    "ObservedUnit",
+    "Observation",
+    "Lease",
+    "Run",
+    "Signal",
+    "Attestations",
+    "PromotionRecord",
+)
 """The kinds of documents that have a schema in `nyl/state/schemas`."""
 
 

@@ -14,7 +14,7 @@ from enum import Enum
 from functools import cache, partial
 from operator import attrgetter
 from types import UnionType
-from typing import Any, TypeVar, get_args, get_origin
+from typing import Any, TypeVar, Union, get_args, get_origin
 
 from msgspec import NODEFAULT, Struct, ValidationError, convert, structs
 
@@ -23,6 +23,7 @@ from nyl.core.clock import Instant
 from nyl.core.pointers import join
 from nyl.state.model import documents as model
 from nyl.state.model.coordination import Checkpoint, Lease, LeaseState, Run
+from nyl.state.model.promotions import PromotedValue, PromotionEvidence
 
 _T = TypeVar("_T")
 _Converter = Callable[[Any], Any]
@@ -119,7 +120,7 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
 def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
     """Return the functions that read and write a value of a type; None where no conversion is needed."""
     origin, arguments = get_origin(hint), get_args(hint)
-    if origin is UnionType:
+    if origin in _UNIONS:
         return _converters(arguments[0])
     if origin is tuple:
         read, write = _converters(arguments[0])
@@ -172,7 +173,7 @@ def _check(key: str, hint: Any, value: Any) -> Any:
     try:
         return convert(value, hint)
     except ValidationError:
-        hint = get_args(hint)[0] if get_origin(hint) is UnionType else hint
+        hint = get_args(hint)[0] if get_origin(hint) in _UNIONS else hint
         if isinstance(hint, type) and issubclass(hint, Enum):
             reason = f"has the unknown value {value!r}" if isinstance(value, str) else "must be a string"
         else:
@@ -180,6 +181,7 @@ def _check(key: str, hint: Any, value: Any) -> Any:
         raise Malformed(join("", key), reason) from None
 
 
+_UNIONS = (UnionType, Union)
 _EMPTY: dict[Any, Any] = {tuple: (), Mapping: {}}
 _EXPECTED: dict[Any, str] = {
     str: "a string",
@@ -270,6 +272,8 @@ _RULES: dict[type, _Rules] = {
     ),
     model.Condition: _Rules(defaults={"executionKey": ""}, always=("retryable",), write=_write_condition),
     model.StateRecord: _Rules(read=_read_state),
+    PromotedValue: _Rules(write=lambda _, plain: {"value": None} | plain),
+    PromotionEvidence: _Rules(write=lambda _, plain: plain | {"override": plain.get("override")}),
     Lease: _Rules(read=_read_lease),
     Run: _Rules(
         "environment run operation runner state sourceCommit startedAt deadline executing readObserved after "

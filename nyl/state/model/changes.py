@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from nyl.core.clock import Instant
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Data,
@@ -15,6 +16,7 @@ from nyl.state.model.documents import (
     ObservedUnit,
     StateRecord,
 )
+from nyl.state.model.promotions import PromotionRecord
 
 
 class Batch(Struct, frozen=True):
@@ -58,7 +60,7 @@ class Transition(Struct, frozen=True):
     desired: Mapping[str, DesiredUnit | None] = {}
     """None deletes a document."""
     observed: Mapping[str, ObservedUnit | None] = {}
-    """None deletes a document with its artifacts and observations."""
+    """None deletes a document with its artifacts, observations and attestations."""
     artifacts: Mapping[str, Mapping[str, Data]] = {}
     """Unit -> artifact name -> document, for every unit of `observed` whose receipt is new."""
     observations: Mapping[str, Mapping[ObservationType, Observation | None]] = {}
@@ -70,12 +72,16 @@ class Transition(Struct, frozen=True):
     """The new state.yaml, if it changes."""
     ends: bool = False
     """Whether to delete all of the state's files. The history remains."""
+    attestations: Mapping[str, Attestations | None] = {}
+    """By unit or `ENVIRONMENT_SCOPE`. None deletes the file."""
+    promotions: Mapping[str, PromotionRecord] = {}
+    """By PromotionPath."""
 
     @property
     def empty(self) -> bool:
         """Whether there is nothing to write."""
-        documents = self.environment or self.desired or self.observed or self.observations
-        return not (documents or self.announces or self.record or self.ends)
+        documents = self.environment or self.desired or self.observed or self.observations or self.attestations
+        return not (documents or self.promotions or self.announces or self.record or self.ends)
 
 
 class Landed(Struct, frozen=True):

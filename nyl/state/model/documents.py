@@ -299,6 +299,16 @@ class Observation(Document, frozen=True):
     extra: Data = {}
 
 
+class Settled(Document, frozen=True):
+    """The proof that every unit of the ownership set was current at `source_commit`."""
+
+    source_commit: str
+    receipts: Digest
+    since: Instant
+    """When the environment settled with these receipts."""
+    extra: Data = {}
+
+
 class EnvironmentRecord(Document, frozen=True):
     """The environment as the last transition resolved it: desired/environment.yaml."""
 
@@ -309,6 +319,9 @@ class EnvironmentRecord(Document, frozen=True):
     document: Data
     """The resolved Environment resource."""
     extra: Data = {}
+    settled: Settled | None = None
+    """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.settled` instead."""
+    applied_promotion_sequence: int | None = None
 
 
 class StateRecord(Document, frozen=True):

@@ -25,15 +25,19 @@ class FileRole(StrEnum):
     OBSERVED = "observed"
     ARTIFACT = "artifact"
     OBSERVATION = "observation"
+    ATTESTATIONS = "attestations"
+    PROMOTION = "promotion"
 
 
-DESIRED_ROLES = frozenset({FileRole.STATE, FileRole.ENVIRONMENT, FileRole.DESIRED})
+DESIRED_ROLES = frozenset({FileRole.STATE, FileRole.ENVIRONMENT, FileRole.DESIRED, FileRole.PROMOTION})
 
-OBSERVED_ROLES = frozenset({FileRole.STATE, FileRole.OBSERVED, FileRole.ARTIFACT, FileRole.OBSERVATION})
+OBSERVED_ROLES = frozenset(
+    {FileRole.STATE, FileRole.OBSERVED, FileRole.ARTIFACT, FileRole.OBSERVATION, FileRole.ATTESTATIONS}
+)
 
 
 class StateFile(Struct, frozen=True):
-    """A parsed state path. `unit` and `name` (of an artifact or observation) are '' if they do not apply."""
+    """A parsed state path. `unit` and `name` (of an artifact, observation or promotion path) may be ''."""
 
     role: FileRole
     unit: str = ""
@@ -99,8 +103,17 @@ class StatePaths(Struct, frozen=True):
         """Return the path of an observation."""
         return f"{self._root}observed/units/{file_stem(unit)}/observations/{file_stem(kind)}{_SUFFIX}"
 
+    def attestations(self, unit: str) -> str:
+        """Return the path of a unit's attestations, or of the environment's if `unit` is ''."""
+        directory = self.beside(unit) if unit else f"{self._root}observed"
+        return f"{directory}/attestations{_SUFFIX}"
+
+    def promotion(self, path: str) -> str:
+        """Return the path of a PromotionPath's record."""
+        return f"{self._root}desired/promotions/{file_stem(path)}{_SUFFIX}"
+
     def beside(self, unit: str) -> str:
-        """Return the directory of a unit's artifacts and observations."""
+        """Return the directory of a unit's artifacts, observations and attestations."""
         return f"{self._root}observed/units/{file_stem(unit)}"
 
     @property
@@ -119,25 +132,31 @@ class StatePaths(Struct, frozen=True):
         return _parse(path[len(self._root) : -len(_SUFFIX)])
 
 
-_RECORDS = {"state": StateFile(FileRole.STATE), "desired/environment": StateFile(FileRole.ENVIRONMENT)}
+_RECORDS = {
+    "state": StateFile(FileRole.STATE),
+    "desired/environment": StateFile(FileRole.ENVIRONMENT),
+    "observed/attestations": StateFile(FileRole.ATTESTATIONS),
+}
 _UNITS = {"desired": FileRole.DESIRED, "observed": FileRole.OBSERVED}
 _UNIT_DIRECTORIES = {"artifacts": FileRole.ARTIFACT, "observations": FileRole.OBSERVATION}
 
 
 def _parse(stem: str) -> StateFile | None:
-    known = _RECORDS.get(stem)
-    if known:
-        return known
-    parts = stem.split("/")
-    if parts[0] not in _UNITS or parts[1:2] != ["units"] or len(parts) not in (3, 5):
-        return None
-    unit = name_of_stem(parts[2])
-    if unit is None:
-        return None
-    if len(parts) == 3:
-        return StateFile(_UNITS[parts[0]], unit)
-    name, role = name_of_stem(parts[4]), _UNIT_DIRECTORIES.get(parts[3])
-    return StateFile(role, unit, name) if parts[0] == "observed" and role and name is not None else None
+    match stem.split("/"):
+        case [side, "units", unit] if side in _UNITS:
+            return _decoded(_UNITS[side], unit)
+        case ["observed", "units", unit, directory, name] if directory in _UNIT_DIRECTORIES:
+            return _decoded(_UNIT_DIRECTORIES[directory], unit, name)
+        case ["observed", "units", unit, "attestations"]:
+            return _decoded(FileRole.ATTESTATIONS, unit)
+        case ["desired", "promotions", name]:
+            return _decoded(FileRole.PROMOTION, "", name)
+    return _RECORDS.get(stem)
+
+
+def _decoded(role: FileRole, unit_stem: str, name_stem: str = "") -> StateFile | None:
+    unit, name = name_of_stem(unit_stem), name_stem and name_of_stem(name_stem)
+    return None if unit is None or name is None else StateFile(role, unit, name)
 
 
 RUN_FILE = "run.yaml"

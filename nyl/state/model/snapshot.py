@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
+from nyl.state.model.attestations import Attestations, receipts_digest
 from nyl.state.model.coordination import Checkpoint, Lease, Run
 from nyl.state.model.documents import (
     DesiredUnit,
@@ -12,8 +13,10 @@ from nyl.state.model.documents import (
     Observation,
     ObservationType,
     ObservedUnit,
+    Settled,
     StateRecord,
 )
+from nyl.state.model.promotions import PromotionRecord
 
 
 class RunRef(Struct, frozen=True):
@@ -47,6 +50,18 @@ class StateSnapshot(Struct, frozen=True):
     """Run -> its checkpoints, kept for uncertain units."""
     observations: Mapping[str, Mapping[ObservationType, Observation]] = {}
     """Unit -> its latest verification results."""
+    attestations: Mapping[str, Attestations] = {}
+    """Unit or `ENVIRONMENT_SCOPE` -> its stored attestations, which may be about an earlier subject."""
+    promotions: Mapping[str, PromotionRecord] = {}
+    """PromotionPath -> its latest record."""
+
+    @property
+    def settled(self) -> Settled | None:
+        """The environment's `settled` field, unless it disagrees with the stored source commit or receipts."""
+        record = self.environment_record
+        if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
+            return None
+        return record.settled if record.settled.receipts == receipts_digest(self.observed, record.ownership) else None
 
 
 class Evidence(Mapping[str, RunRef]):

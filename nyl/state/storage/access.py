@@ -166,6 +166,8 @@ class StateAccess(Struct, frozen=True):
             desired=documents.desired,
             observed=documents.observed,
             observations=documents.observations,
+            attestations=documents.attestations,
+            promotions=documents.promotions,
         )
 
     def state_commits(self, sighting: RefTips) -> tuple[str, str]:

@@ -13,6 +13,7 @@ from nyl.git.trees import TreeEntry
 from nyl.state.encoding import codec
 from nyl.state.encoding.cache import CachedState, Section, StateCache, Trees
 from nyl.state.encoding.codec import Codec, Origin, check_environment, check_unit, corrupt
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.changes import Transition
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
@@ -25,7 +26,8 @@ from nyl.state.model.documents import (
     StateRecord,
     Work,
 )
-from nyl.state.model.paths import DESIRED_ROLES, FileRole, StateFile, StatePaths
+from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, StateFile, StatePaths
+from nyl.state.model.promotions import PromotionRecord
 
 _T = TypeVar("_T")
 
@@ -33,7 +35,7 @@ OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
 ROLES_OF = {
     FileRole.DESIRED: DESIRED_ROLES,
-    FileRole.OBSERVED: frozenset({FileRole.STATE, FileRole.OBSERVED, FileRole.OBSERVATION}),
+    FileRole.OBSERVED: OBSERVED_ROLES - {FileRole.ARTIFACT},
 }
 """The side of a state -> the roles that its files have."""
 
@@ -79,10 +81,10 @@ def observations_by_unit(observations: Mapping[str, Observation]) -> dict[str, d
 
 
 def _key(file: StateFile, side: FileRole) -> str:
-    """Return a file's name within its role: the unit, an observation's type and unit, or state.yaml's side."""
+    """Return a file's key in its role: the unit or path, an observation's type and unit, or state.yaml's side."""
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
-    return side if file.role is FileRole.STATE else file.unit
+    return side if file.role is FileRole.STATE else file.unit or file.name
 
 
 class StateDocuments(Struct, frozen=True):
@@ -93,6 +95,8 @@ class StateDocuments(Struct, frozen=True):
     desired: Mapping[str, DesiredUnit]
     observed: Mapping[str, ObservedUnit]
     observations: Mapping[str, Mapping[ObservationType, Observation]]
+    attestations: Mapping[str, Attestations] = {}
+    promotions: Mapping[str, PromotionRecord] = {}
 
 
 class DocumentReader:
@@ -122,10 +126,12 @@ class DocumentReader:
             desired=known.desired.documents,
             observed=known.observed.documents,
             observations=observations_by_unit(known.observations.documents),
+            attestations=known.attestations.documents,
+            promotions=known.promotions.documents,
         )
 
     def learn(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
-        """Cache the documents that a transition wrote, so that the next read parses nothing."""
+        """Cache the documents that a transition wrote, so that the next read does not parse them."""
         trees = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():
             files, before = self._state_files(desired_commit, observed_commit), self._cached_state()
@@ -141,6 +147,8 @@ class DocumentReader:
                 self._with_written(
                     codec.OBSERVATION, observations_by_key(transition), files[FileRole.OBSERVATION], before.observations
                 ),
+                before.attestations,
+                before.promotions,
             )
             self._read(trees, files, known)
 
@@ -174,6 +182,8 @@ class DocumentReader:
             self._section(codec.DESIRED_UNIT, files[FileRole.DESIRED], known.desired),
             self._section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], known.observed),
             self._section(codec.OBSERVATION, files[FileRole.OBSERVATION], known.observations),
+            self._section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], known.attestations),
+            self._section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], known.promotions),
         )
         self._memory.keep(self._known)
         return self._known

@@ -84,6 +84,8 @@ def desired_files(paths: StatePaths, transition: Transition) -> FileChanges:
         files[paths.environment] = codec.encode(codec.ENVIRONMENT_RECORD, transition.environment)
     for unit, document in transition.desired.items():
         files[paths.desired(unit)] = codec.encode(codec.DESIRED_UNIT, document) if document else None
+    for path, record in transition.promotions.items():
+        files[paths.promotion(path)] = codec.encode(codec.PROMOTION_RECORD, record)
     return files
 
 
@@ -92,7 +94,10 @@ def observed_files(paths: StatePaths, transition: Transition, snapshot: StateSna
 
     Raises ValueError if a receipt's artifact is neither in the transition nor already stored.
     """
-    files: FileChanges = {}
+    files: FileChanges = {
+        paths.attestations(unit): codec.encode(codec.ATTESTATIONS, results) if results else None
+        for unit, results in transition.attestations.items()
+    }
     for unit, by_type in transition.observations.items():
         for kind, observation in by_type.items():
             content = codec.encode(codec.OBSERVATION, observation) if observation else None

@@ -17,6 +17,8 @@ from nyl.state.encoding import codec
 from nyl.state.encoding.codec import Codec, Origin, decode, encode, encode_short, parse
 from nyl.state.encoding.fields import _layout
 from nyl.state.encoding.schemas import document_schema
+from nyl.state.model import promotions
+from nyl.state.model.attestations import Attestation, AttestationResult, Attestations, Subject
 from nyl.state.model.coordination import Break, Checkpoint, Lease, LeaseState, Run, RunState, Signal
 from nyl.state.model.documents import (
     Deletion,
@@ -33,6 +35,7 @@ from nyl.state.model.documents import (
     PendingChange,
     Receipt,
     Repair,
+    Settled,
     SourceRecord,
     StateRecord,
     TeardownRequested,
@@ -104,6 +107,26 @@ DOCUMENTS: list[tuple[Codec[Any], Any]] = [
     ),
     (codec.DESIRED_UNIT, replace(HELD, unit=replace(HELD.unit, uid=None), execution_key="")),
     (codec.SIGNAL, Signal("dev", "database", Hold("bob", START, "incident"))),
+    (codec.ENVIRONMENT_RECORD, EnvironmentRecord("dev", SOURCE, (), {}, {}, Settled(SOURCE, KEY, START), 2)),
+    (codec.ATTESTATIONS, Attestations(Subject(receipts=KEY), {"qa": Attestation(AttestationResult.PASS, START, "ci")})),
+    (
+        codec.PROMOTION_RECORD,
+        promotions.PromotionRecord(
+            "dev-to-prod",
+            1,
+            promotions.PromotedState("dev", "01a0", SOURCE, SOURCE),
+            SOURCE,
+            {
+                "tag": promotions.PromotedValue(
+                    None, {"unit": "a", "input": "/values/tag"}, promotions.ValueProducer("a", "01a1"), KEY
+                )
+            },
+            promotions.PromotionEvidence("published", ()),
+            (),
+            False,
+            {"by": ["ci"]},
+        ),
+    ),
 ]
 
 

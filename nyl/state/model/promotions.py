@@ -1,0 +1,89 @@
+"""The stored record of a path's latest promotion."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import field
+
+from nyl.core.clock import Instant
+from nyl.state.model.attestations import AttestationResult
+from nyl.state.model.documents import Data, Digest, Document
+
+
+class PromotedState(Document, frozen=True):
+    """The settled state that a promotion copied from."""
+
+    environment: str
+    run: str
+    desired_commit: str
+    observed_commit: str
+    extra: Data = {}
+
+
+class ValueProducer(Document, frozen=True):
+    """The incarnation that a promoted value was selected from."""
+
+    name: str
+    uid: str
+    extra: Data = {}
+
+
+class PromotedValue(Document, frozen=True):
+    """A value, its selector, and the receipt that it came from."""
+
+    value: Any
+    select: Data
+    unit: ValueProducer
+    execution_key: Digest
+    extra: Data = {}
+
+
+class AttestationEvidence(Document, frozen=True):
+    """An attestation of the promoted state. `scope` is a unit name or `environment`."""
+
+    scope: str
+    name: str
+    result: AttestationResult
+    at: Instant
+    extra: Data = {}
+
+
+class EvidenceOverride(Document, frozen=True):
+    """The reason for waiving a path's required attestations and soak time."""
+
+    reason: str
+    extra: Data = {}
+
+
+class PromotionEvidence(Document, frozen=True):
+    """The evidence that was checked. `level` is `published` or `attested`."""
+
+    level: str
+    attestations: tuple[AttestationEvidence, ...]
+    override: EvidenceOverride | None = None
+    extra: Data = {}
+
+
+class IgnoredAttestation(Document, frozen=True):
+    """A failed attestation that was counted as a pass."""
+
+    scope: str
+    name: str
+    reason: str
+    extra: Data = {}
+
+
+class PromotionRecord(Document, frozen=True):
+    """The source commit and values that an environment receives: desired/promotions/<path>.yaml."""
+
+    path: str
+    sequence: int
+    state: PromotedState = field(name="from")
+    source_commit: str
+    values: Mapping[str, PromotedValue]
+    evidence: PromotionEvidence
+    ignored_attestations: tuple[IgnoredAttestation, ...]
+    rollback: bool
+    requested: Data
+    """The audit record: `by`, `identity`, `source`, `at` and `reason`."""
+    extra: Data = {}
