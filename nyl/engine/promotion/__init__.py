@@ -1,0 +1,1 @@
+"""Attest deployed versions and promote them between environments."""
