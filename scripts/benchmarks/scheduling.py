@@ -1,7 +1,6 @@
 """Compare a run of a seeded graph of sleeping units with the graph's critical path."""
 
 import random
-import shutil
 from collections.abc import Iterator
 
 from scripts.benchmarks.measure import Sample, middle
@@ -20,8 +19,9 @@ spec: {{command: [sleep, '{seconds}'], dependsOn: {needs}}}
 
 def scheduling(bench: Bench) -> Iterator[Row]:
     """Time a first run of units that last 1 to 10 seconds, with a slot for each."""
-    world, samples = NylWorld.at(bench.folder / "scheduling", bench.nyl), []
-    for _ in range(min(bench.rounds, _MAX_ROUNDS)):
+    samples = []
+    for number in range(min(bench.rounds, _MAX_ROUNDS)):
+        world = NylWorld.at(bench.folder / f"scheduling-{number}", bench.nyl)
         critical_path = Sample(_create_graph(world), 0)
         samples.append(world.program("reconcile", "-e", "bench", "--concurrency", str(_UNITS)).once())
     yield bench.ratio(f"graph of {_UNITS} units of 1 to 10 s", middle(samples), "critical path", critical_path, 1.1)
@@ -29,7 +29,6 @@ def scheduling(bench: Bench) -> Iterator[Row]:
 
 def _create_graph(world: NylWorld) -> int:
     """Publish units that each need up to two earlier ones, and return the critical path in seconds."""
-    shutil.rmtree(world.folder, ignore_errors=True)
     world.work.mkdir(parents=True)
     (world.work / "nyl.toml").touch()
     (world.work / "bench.yaml").write_text(ENVIRONMENT)
