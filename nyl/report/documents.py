@@ -16,6 +16,7 @@ from nyl.engine.model.results import (
     Result,
     UnitReport,
 )
+from nyl.report.listings import plain_data
 
 API_VERSION = "report.nyl/v1"
 Document = dict[str, Any]
@@ -103,6 +104,8 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
         document["details"] = dict(section.details)
     if kind is ReportKind.RECONCILE:
         document["driftRepaired"] = list(section.drift_repaired)
+    if section.promotions:
+        document["promotions"] = plain_data(section.promotions)
     if section.worktree_source is not None:
         document["worktreeSource"] = dict(section.worktree_source)
     return document

@@ -201,6 +201,46 @@ class Explanation(Struct, frozen=True):
     """The old and new value for each entry of `fields`, in the same order."""
 
 
+class PromotionSummary(Struct, frozen=True):
+    """A PromotionRecord without its values. `at` is an RFC 3339 timestamp."""
+
+    sequence: int
+    source_commit: str
+    state_revision: str
+    applied: bool
+    """Whether a reconcile of the target has used the record."""
+    rollback: bool
+    evidence: str
+    by: tuple[str, ...]
+    at: str
+    reason: str
+
+
+class PendingPromotion(Struct, frozen=True):
+    """A state of the source environment that is newer than the path's record."""
+
+    source_commit: str
+    state_revision: str
+    waits_for: tuple[str, ...] = ()
+    """The missing evidence, such as `attestation web/smoke is pending`. Empty if the state qualifies."""
+
+
+class PromotionStatus(Struct, frozen=True):
+    """The status of a PromotionPath, reported under its target environment."""
+
+    path: str
+    source_environment: str
+    record: PromotionSummary | None = None
+    ready: PendingPromotion | None = None
+    """The newest state that qualifies."""
+    waiting: PendingPromotion | None = None
+    """The source's newest state, if it does not qualify."""
+    detail: str = ""
+    """Why no state is listed, for example because the source is unreadable."""
+    command: str = ""
+    """The command that promotes `ready`, or else applies `record`."""
+
+
 class EnvironmentReport(Struct, frozen=True):
     """One environment's section."""
 
@@ -232,6 +272,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: identifies the project, so that `reconcile --plan` can reject another project's plan."""
     state_changes: bool = False
     """plan: whether a reconcile would write state even if no unit runs."""
+    promotions: tuple[PromotionStatus, ...] = ()
+    """status: the paths that lead to the environment."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":
