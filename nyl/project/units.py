@@ -13,6 +13,9 @@ from nyl.core.diagnostics import Location
 COMMON_REFERENCE_FIELDS = ("/env/values",)
 """Pointers of the fields that accept references in every kind."""
 
+REFERENCE_KEYS = frozenset({"fromUnit", "fromPromotion"})
+"""The keys that make a mapping in a unit's spec a reference."""
+
 
 class DeletionPolicy(StrEnum):
     """What happens to a unit's resources when it leaves the ownership set."""

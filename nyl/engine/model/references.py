@@ -1,10 +1,10 @@
-"""Parse, validate and substitute `fromUnit` references, and derive graph edges from them.
+"""Parse, validate and substitute `fromUnit` and `fromPromotion` references, and derive graph edges from them.
 
 Implements "References between units" in the Runs reference.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
-from typing import Any, TypeGuard
+from typing import Any, TypeGuard, TypeVar
 
 from msgspec import Struct
 
@@ -14,11 +14,13 @@ from nyl.core.pointers import field_path, join, lies_in, split
 from nyl.core.wording import did_you_mean, suggest
 from nyl.engine.model.graph import cycles_of
 from nyl.project.resources import Environment
-from nyl.project.units import COMMON_REFERENCE_FIELDS, RenderedUnit, UnitAddress
+from nyl.project.units import COMMON_REFERENCE_FIELDS, REFERENCE_KEYS, RenderedUnit, UnitAddress
 from nyl.project.unreadable import Unreadable
 
 _KEY = "fromUnit"
 _FIELDS = {"unit", "environment", "output", "artifact", "pointer", "evidence"}
+_PROMOTION_KEY = "fromPromotion"
+_Parsed = TypeVar("_Parsed")
 
 
 class Reference(Struct, frozen=True):
@@ -37,9 +39,19 @@ class Reference(Struct, frozen=True):
         return f"{self.artifact_pointer or 'all'} of artifact {self.artifact} of {self.producer}"
 
 
+class PromotionReference(Struct, frozen=True):
+    """A reference to a value in one of the environment's promotion records."""
+
+    pointer: str
+    """The reference's location in the spec."""
+    value: str
+    path: str = ""
+    """The PromotionPath. If it is omitted, checking the unit fills it in."""
+
+
 def is_reference(value: object) -> TypeGuard[Mapping[str, Any]]:
-    """Return whether a value is a `fromUnit` mapping."""
-    return isinstance(value, Mapping) and _KEY in value
+    """Return whether a value is a `fromUnit` or `fromPromotion` mapping."""
+    return isinstance(value, Mapping) and not REFERENCE_KEYS.isdisjoint(value)
 
 
 def find_references(unit: RenderedUnit, fields: Sequence[str]) -> tuple[Reference, ...]:
@@ -56,11 +68,30 @@ def find_references(unit: RenderedUnit, fields: Sequence[str]) -> tuple[Referenc
 def read_references(
     unit: RenderedUnit, fields: Sequence[str], report: Callable[[NylError], None]
 ) -> Iterator[Reference]:
-    """Yield the valid references in a unit's spec and report the invalid ones."""
-    if not _has_reference(unit.spec):
+    """Yield the valid `fromUnit` references in a unit's spec and report the invalid ones."""
+    return _read(unit, fields, report, _KEY, _parse)
+
+
+def read_promotion_references(
+    unit: RenderedUnit, fields: Sequence[str], report: Callable[[NylError], None]
+) -> Iterator[PromotionReference]:
+    """Like `read_references`, for `fromPromotion`."""
+    return _read(unit, fields, report, _PROMOTION_KEY, _parse_promotion)
+
+
+def _read(
+    unit: RenderedUnit,
+    fields: Sequence[str],
+    report: Callable[[NylError], None],
+    key: str,
+    parse: Callable[[RenderedUnit, str, Mapping[str, Any]], _Parsed],
+) -> Iterator[_Parsed]:
+    if not _has_key(unit.spec, key):
         return
     fields = (*fields, *COMMON_REFERENCE_FIELDS)
     for pointer, written in _walk(unit.spec, ""):
+        if key not in written:
+            continue
         if not any(lies_in(pointer, field) for field in fields):
             accepting = ", ".join(field_path(field, "spec") for field in fields)
             report(
@@ -73,16 +104,16 @@ def read_references(
             )
             continue
         try:
-            yield _parse(unit, pointer, written)
+            yield parse(unit, pointer, written)
         except NylError as error:
             report(error)
 
 
-def _has_reference(value: object) -> bool:
+def _has_key(value: object, key: str) -> bool:
     """Search without building pointers. This is the fast path, because most specs have no references."""
     if isinstance(value, dict):
-        return _KEY in value or any(map(_has_reference, value.values()))
-    return isinstance(value, list) and any(map(_has_reference, value))
+        return key in value or any(_has_key(item, key) for item in value.values())
+    return isinstance(value, list) and any(_has_key(item, key) for item in value)
 
 
 def _walk(value: object, pointer: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
@@ -127,6 +158,15 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
         body.get("artifact"),
         body.get("pointer", ""),
     )
+
+
+def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> PromotionReference:
+    body, example = written[_PROMOTION_KEY], "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
+    if len(written) != 1 or not isinstance(body, Mapping):
+        raise _invalid(unit, pointer, "must have `fromPromotion` as its only key, with a mapping as its value", example)
+    if body.keys() - {"path"} != {"value"} or not all(isinstance(name, str) and name for name in body.values()):
+        raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
+    return PromotionReference(pointer, body["value"], body.get("path", ""))
 
 
 def _is_pointer(text: str) -> bool:

@@ -15,7 +15,7 @@ from nyl.project.resources import Environment
 from nyl.project.templating.problems import ValueProblem, report_problems
 from nyl.project.templating.rendered_specs import SpecLines, parse_spec
 from nyl.project.templating.templates import Templates, TemplateText
-from nyl.project.units import RenderedKind, UnitDocument, UnitKind
+from nyl.project.units import REFERENCE_KEYS, RenderedKind, UnitDocument, UnitKind
 
 _MAX_TIMEOUT = timedelta(days=7)
 _ENV_FIELDS = ("optional", "passthrough", "secrets", "values")
@@ -170,8 +170,8 @@ def _env_value_errors(spec: Mapping[str, Any], subject: Subject) -> Iterator[Nyl
     """Reject entries of `env.values` that could not take effect."""
     env = spec.get("env", {})
     for name in env.get("values", ()):
-        if name == "fromUnit":
-            problem, fix = "has no variable name", "write one reference per variable: `NAME: {fromUnit: ...}`"
+        if name in REFERENCE_KEYS:
+            problem, fix = "has no variable name", f"write one reference per variable: `NAME: {{{name}: ...}}`"
         elif name in _SET_BY_NYL:
             problem, fix = "is set by nyl", "use another variable name"
         elif name in env.get("secrets", ()):
@@ -199,10 +199,10 @@ def _is_reference(spec: Mapping[str, Any], pointer: str, fields: tuple[str, ...]
         return False
     value: Any = spec
     for token in split(pointer):
-        if isinstance(value, dict) and "fromUnit" in value:
+        if isinstance(value, dict) and not REFERENCE_KEYS.isdisjoint(value):
             return True
         try:
             value = value[int(token)] if isinstance(value, list) else value[token]
         except (KeyError, IndexError, ValueError, TypeError):
             return False
-    return isinstance(value, dict) and "fromUnit" in value
+    return isinstance(value, dict) and not REFERENCE_KEYS.isdisjoint(value)
