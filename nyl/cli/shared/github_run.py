@@ -98,7 +98,12 @@ def _run_at_head(workspace: "Workspace") -> "tuple[ActionsContext, CommitFacts] 
 
 def approver_lookup(workspace: "Workspace", request: "ReconcileRequest | TeardownRequest") -> "ApproverLookup | None":
     """Return GitHub's approver lookup, or None outside Actions or without approvals. Raises NYL-GITHUB-CONTEXT."""
-    if _VARIABLE not in workspace.environ or not request.approval.any:
+    return reviewer_lookup(workspace) if request.approval.any else None
+
+
+def reviewer_lookup(workspace: "Workspace") -> "ApproverLookup | None":
+    """Return the lookup of the workflow run's reviewers, or None outside Actions. Raises NYL-GITHUB-CONTEXT."""
+    if _VARIABLE not in workspace.environ:
         return None
     from nyl.github.review_lookup import review_lookup
 

@@ -67,6 +67,8 @@ _APPROVALS = (
     click.option(
         "--approve-all", is_flag=True, help="Approve all units that are awaiting approval, without checking digests."
     ),
+)
+_APPROVERS = (
     single_option(
         "--approved-by",
         type=names_value,
@@ -81,6 +83,11 @@ _APPROVALS = (
         help="URL of the approval record.  [default: the CI run's URL]",
     ),
 )
+
+
+def approver_options(function: Callable[..., _Result]) -> Callable[..., _Result]:
+    """Add `--approved-by` and `--approval-source`."""
+    return with_options(function, _APPROVERS)
 
 
 def approval_options(function: Callable[..., _Result]) -> Callable[..., _Result]:
@@ -102,4 +109,4 @@ def approval_options(function: Callable[..., _Result]) -> Callable[..., _Result]
             raise click.UsageError("--approved-by and --approval-source require --approve UNIT or --approve-all.")
         return function(approval=choice, **others)
 
-    return with_options(wrapper, _APPROVALS)
+    return with_options(approver_options(wrapper), _APPROVALS)

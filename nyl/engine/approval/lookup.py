@@ -27,15 +27,30 @@ def find_approvers(
 
     Call this before acquiring any lease: lookups can be slow, and NYL-APPROVAL-INVALID stops the whole invocation.
     """
-    approvers, found = _sources(workspace, user, choice, lookup), dict[str, Approver]()
-    for environment, given in approvals.items():
-        if given.any:
-            if approvers.asks:
-                workspace.progress(environment, "looking up approvers")
-            found[environment] = approvers(ApproverQuery(environment, tuple(sorted(given.digests)), given.digests))
-            if workspace.config.approval.lookup and found[environment].identity is ApproverIdentity.LOCAL:
-                workspace.listener(_lookup_skipped(environment))
-    return found
+    approvers = _sources(workspace, user, choice, lookup)
+    return {
+        environment: _find(
+            workspace, approvers, ApproverQuery(environment, tuple(sorted(given.digests)), given.digests)
+        )
+        for environment, given in approvals.items()
+        if given.any
+    }
+
+
+def find_requester(
+    workspace: Workspace, user: Identity, choice: ApprovalChoice, environment: str, lookup: ApproverLookup | None
+) -> Approver:
+    """Identify who promotes to or attests an environment, like `find_approvers` but without approving a unit."""
+    return _find(workspace, _sources(workspace, user, choice, lookup), ApproverQuery(environment, (), {}))
+
+
+def _find(workspace: Workspace, approvers: Approvers, query: ApproverQuery) -> Approver:
+    if approvers.asks:
+        workspace.progress(query.environment, "looking up approvers")
+    approver = approvers(query)
+    if workspace.config.approval.lookup and approver.identity is ApproverIdentity.LOCAL:
+        workspace.listener(_lookup_skipped(query.environment))
+    return approver
 
 
 def _lookup_skipped(environment: str) -> Diagnostic:
