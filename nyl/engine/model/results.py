@@ -6,6 +6,7 @@ from typing import Any, Self
 
 from msgspec import Struct
 
+from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
 from nyl.core.spool import SpooledText
@@ -110,6 +111,25 @@ class Leaving(Struct, frozen=True):
     effect: LeavingEffect
 
 
+class AttestationStatus(StrEnum):
+    """The status of a declared attestation."""
+
+    PASS = "pass"
+    FAIL = "fail"
+    PENDING = "pending"
+
+
+class AttestationReport(Struct, frozen=True):
+    """A declared attestation with its recorded result, if any."""
+
+    name: str
+    status: AttestationStatus
+    at: Instant | None = None
+    source: str = ""
+    reason: str = ""
+    url: str = ""
+
+
 class UnitReport(Struct, frozen=True):
     """One unit's section. Fields that do not apply to the operation are None and are not shown.
 
@@ -137,7 +157,7 @@ class UnitReport(Struct, frozen=True):
     exit: Exit | None = None
     """Overrides the verdict's exit code."""
     health: str | None = None
-    """verify: the health that the driver observed."""
+    """status, verify: the health that the driver observed."""
     explanation: "Explanation | None" = None
     change_digest: str | None = None
     """The planned change's digest, for `--approve unit=digest`."""
@@ -165,6 +185,8 @@ class UnitReport(Struct, frozen=True):
     """Why the unit could not be planned or previewed. May have several lines."""
     inputs_digest: str | None = None
     """plan: the digest of a planned unit's spec, a blocked unit's own inputs, or the incarnation to delete."""
+    attestations: tuple[AttestationReport, ...] = ()
+    """status, verify: the attestations of the unit's receipt."""
 
 
 class Preview(Struct, frozen=True):
@@ -274,6 +296,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: whether a reconcile would write state even if no unit runs."""
     promotions: tuple[PromotionStatus, ...] = ()
     """status: the paths that lead to the environment."""
+    attestations: tuple[AttestationReport, ...] = ()
+    """status, verify: the attestations of the whole environment."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

@@ -47,6 +47,15 @@ class Attestations(Document, frozen=True):
     extra: Data = {}
 
 
+def declared_names(spec: Data, *, external: bool | None = None) -> tuple[str, ...]:
+    """Return the attestations that a unit's spec declares, optionally only the external ones or the driver's."""
+    field = spec.get("attestations")
+    if not isinstance(field, list):  # In a unit stored by an earlier version, the field may be the kind's own.
+        return ()
+    entries = (entry for entry in field if isinstance(entry, dict) and "name" in entry)
+    return tuple(entry["name"] for entry in entries if external in (None, entry.get("from") == "external"))
+
+
 def receipt_subject(observed: ObservedUnit | None) -> Subject | None:
     """Return the subject of a unit's attestations; None if it has no receipt."""
     if observed is None or observed.receipt is None:
