@@ -1,10 +1,11 @@
-"""Types for validated Environments, EnvironmentGroups and GitRepositories."""
+"""Types for validated Environments, EnvironmentGroups, GitRepositories and PromotionPaths."""
 
 from collections.abc import Mapping
+from datetime import timedelta
 from enum import StrEnum
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, to_builtins
 
 from nyl.core.diagnostics import Location
 
@@ -21,6 +22,8 @@ class EnvironmentSource(Struct, frozen=True):
 
     revision: str | None = None
     commit: str | None = None
+    promotion_path: str | None = None
+    """`fromPromotion.path`: the PromotionPath whose record provides the commit."""
 
 
 class RepositoryLocation(Struct, frozen=True):
@@ -88,6 +91,11 @@ class Environment(Struct, frozen=True):
     document: Mapping[str, Any] = {}
     """The merged resource without repository URLs, available in templates as `environment`."""
 
+    @property
+    def attestations(self) -> tuple[str, ...]:
+        """The names of the attestations about the whole environment."""
+        return environment_attestations(self.document)
+
     def selects(self, labels: Mapping[str, str]) -> bool:
         """Return whether the unit selector matches these labels."""
         return all(labels.get(key) == value for key, value in self.match_labels.items())
@@ -99,4 +107,47 @@ class EnvironmentGroup(Struct, frozen=True):
     name: str
     match_labels: Mapping[str, str]
     defaults: Mapping[str, Any]
+    location: Location
+
+
+def environment_attestations(document: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the attestation names that a merged or stored Environment document declares."""
+    return tuple(document.get("spec", {}).get("attestations", ()))
+
+
+class EvidenceLevel(StrEnum):
+    """The evidence that a PromotionPath requires."""
+
+    PUBLISHED = "published"
+    """Receipts are enough."""
+    ATTESTED = "attested"
+    """Every declared attestation must pass."""
+
+
+class ValueSelector(Struct, frozen=True, omit_defaults=True):
+    """Selects a value from a source unit. Exactly one of `output`, `artifact` and `input` is set."""
+
+    unit: str
+    output: str | None = None
+    artifact: str | None = None
+    input: str | None = None
+    """A JSON pointer into the unit's resolved spec."""
+    pointer: str = ""
+    """A JSON pointer into the selected output, artifact or input."""
+
+    @property
+    def document(self) -> Mapping[str, str]:
+        """The selector as it is written under `select`."""
+        return dict(to_builtins(self))
+
+
+class PromotionPath(Struct, frozen=True):
+    """The route and requirements for promoting a source commit and values between two environments."""
+
+    name: str
+    from_environment: str
+    to_environment: str
+    evidence: EvidenceLevel
+    required_soak_time: timedelta | None
+    values: Mapping[str, ValueSelector]
     location: Location

@@ -53,6 +53,20 @@ class OutputDeclaration:
     nullable: bool = False
 
 
+class AttestationDeclaration(Struct, frozen=True):
+    """An attestation that a unit declares."""
+
+    external: bool = False
+    """Whether `nyl attest` reports it instead of the driver."""
+
+
+def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclaration]:
+    """Return the attestations that a rendered, resolved or stored spec declares, by name."""
+    return {
+        entry["name"]: AttestationDeclaration(entry.get("from") == "external") for entry in spec.get("attestations", ())
+    }
+
+
 class UnitAddress(Struct, frozen=True):
     """A reference to a unit. `environment` is None for the current environment."""
 
@@ -134,6 +148,11 @@ class RenderedUnit(Struct, frozen=True):
     """Maps environment variable names to secret keys."""
     moved_from: str | None = None
     """The unit's previous name."""
+
+    @property
+    def attestations(self) -> Mapping[str, AttestationDeclaration]:
+        """The declared attestations, by name."""
+        return unit_attestations(self.spec)
 
 
 class RenderedKind(Struct, frozen=True):

@@ -13,7 +13,9 @@ from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord
 from nyl.units.driver import Driver
 
-_NEUTRAL_COMMON = frozenset({"enabled", "dependsOn", "approval", "deletionPolicy", "timeout", "movedFrom"})
+_NEUTRAL_COMMON = frozenset(
+    {"enabled", "dependsOn", "approval", "deletionPolicy", "timeout", "movedFrom", "attestations"}
+)
 
 
 def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) -> dict[str, Any]:

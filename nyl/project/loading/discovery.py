@@ -11,10 +11,11 @@ from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.project.config import ProjectConfig
 from nyl.project.files.trees import SourceTree
 from nyl.project.loading.environments import build_environments, build_groups, build_repositories
+from nyl.project.loading.promotion_paths import build_promotion_paths
 from nyl.project.loading.resource_files import ResourceFiles
 from nyl.project.parsing.schemas import static_kinds, unknown_kind
 from nyl.project.records import FileRecord, GroupRecord, ReleaseRecord
-from nyl.project.resources import Environment, EnvironmentGroup, GitRepository
+from nyl.project.resources import Environment, EnvironmentGroup, GitRepository, PromotionPath
 from nyl.project.templating.units import Rendering, render_units, rendered_kind
 from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable
@@ -76,6 +77,7 @@ class Project:
         kinds: Mapping[tuple[str, str], RenderedKind],
         files: ResourceFiles,
         kubernetes: KubernetesRecords,
+        promotion_paths: Mapping[str, PromotionPath] | None = None,
     ) -> None:
         self.config = config
         self.environments = environments
@@ -83,6 +85,7 @@ class Project:
         self.repositories = repositories
         self.units = tuple(units)
         self.kubernetes = kubernetes
+        self.promotion_paths = promotion_paths or {}
         self._kinds = kinds
         self._files = files
 
@@ -90,6 +93,14 @@ class Project:
     def folder(self) -> str:
         """The directory of nyl.toml, relative to the repository root; '' is the root."""
         return self._files.folder
+
+    def paths_from(self, environment: str) -> list[PromotionPath]:
+        """Return the PromotionPaths whose source is the environment."""
+        return [path for path in self.promotion_paths.values() if path.from_environment == environment]
+
+    def paths_to(self, environment: str) -> list[PromotionPath]:
+        """Return the PromotionPaths whose target is the environment."""
+        return [path for path in self.promotion_paths.values() if path.to_environment == environment]
 
     def selected(self, environment: Environment) -> list[UnitDocument]:
         """Return the unrendered units that an environment selects."""
@@ -197,7 +208,9 @@ def discover(tree: SourceTree, config: ProjectConfig, kinds: UnitKinds, cache: C
 def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> Project:
     problems = Problems()
     records = files.records(kinds, problems)
-    environments, groups, repositories = _build_resources(_Resources(records), problems)
+    resources = _Resources(records)
+    environments, groups, repositories = _build_resources(resources, problems)
+    paths = build_promotion_paths(resources.of("PromotionPath", problems))
     units = list(_units(records, files.identities))
     used_kinds = _kinds(units, kinds, config, problems)
     if config.unit_defaults:
@@ -206,7 +219,7 @@ def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> 
         check_defaults(config, kinds, used_kinds, problems)
     supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
     kubernetes = kubernetes_records(records)
-    project = Project(config, environments, groups, repositories, supported, used_kinds, files, kubernetes)
+    project = Project(config, environments, groups, repositories, supported, used_kinds, files, kubernetes, paths)
     if len(problems):
         _add_template_problems(project, problems)
     problems.raise_any()

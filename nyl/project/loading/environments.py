@@ -91,7 +91,9 @@ def _environment(
         labels=labels,
         match_labels=spec.get("unitSelector", {}).get("matchLabels", {}),
         values=spec.get("values", {}),
-        source=EnvironmentSource(source.get("revision"), source.get("commit")),
+        source=EnvironmentSource(
+            source.get("revision"), source.get("commit"), source.get("fromPromotion", {}).get("path")
+        ),
         state=_state(name, spec.get("state", {}), location, repositories),
         protected_refs=tuple(protected) if protected is not None else None,
         allow_unprotected_source=spec.get("allowUnprotectedSource", False),

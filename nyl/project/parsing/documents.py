@@ -12,6 +12,7 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.git.lfs import is_pointer
 from nyl.project.parsing.envelope_scan import has_mistyped
 from nyl.project.parsing.envelopes import RawDocument, UnitText, decode, has_template_tags, split_documents, split_unit
+from nyl.project.parsing.reserved_fields import reserved_field_errors
 from nyl.project.parsing.schemas import (
     envelope_schema,
     literal_schema,
@@ -20,7 +21,7 @@ from nyl.project.parsing.schemas import (
     static_kinds,
     unknown_kind,
 )
-from nyl.project.parsing.values import DocumentLines, parse_text, value_problems
+from nyl.project.parsing.values import DocumentLines, Subject, parse_text, resource_display_name, value_problems
 from nyl.project.records import (
     BUILT_IN_GROUPS,
     BUNDLES,
@@ -144,7 +145,10 @@ class _FileParser:
         kind = value.get("kind")
         if kind not in kinds:
             raise unknown_kind(kind, api_version, (*kinds, *others), Location(self._file, document.first_line()))
-        if self._validate(value, document.text, document, resource_schema(kind)):
+        subject = Subject(resource_display_name(value), self._file, DocumentLines(document.text, document.line).line_of)
+        if reserved := list(reserved_field_errors(value, subject)):
+            self._problems.extend(reserved)
+        elif self._validate(value, document.text, document, resource_schema(kind)):
             self._resources.append(ResourceRecord(kind, value, document.first_line()))
 
     def _parse_group(self, document: RawDocument) -> None:

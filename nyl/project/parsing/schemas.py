@@ -12,7 +12,12 @@ from nyl.core.wording import nearest, suggest
 from nyl.project.records import BUILT_IN_GROUPS, UNITS
 from nyl.project.units import UnitKind, UnitKinds
 
-_FILES = {"Environment": "environment", "EnvironmentGroup": "environment-group", "GitRepository": "git-repository"}
+_FILES = {
+    "Environment": "environment",
+    "EnvironmentGroup": "environment-group",
+    "GitRepository": "git-repository",
+    "PromotionPath": "promotion-path",
+}
 _STATIC_FILES = {
     "Cluster": "cluster",
     "DeploymentTarget": "deployment-target",
