@@ -2,8 +2,8 @@
 
 import os
 import shutil
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from nyl.core.process.scratch import remove_tree, scratch_folder
 from nyl.core.process.supervision import GRACE_SECONDS
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
-from nyl.units.driver import ReceiptFacts
+from nyl.units.driver import ExecutionContext, ReceiptFacts
 from nyl.units.outcomes import Failed, NativeCommand
 from nyl.units.streams.transcript import LastLines, MaskedStream, Sink, Transcript, TranslatedStream, readable
 
@@ -67,6 +67,7 @@ class UnitContext:
     roots: Mapping[str, Path] = field(default_factory=dict)
     withheld: frozenset[str] = frozenset()
     check_claims: Callable[[Mapping[str, str]], Failed | None] | None = None
+    capture_filter: Callable[[bytes], bytes] | None = None
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -91,13 +92,11 @@ class UnitContext:
         cwd: Path | None = None,
         capture_stdout: bool = False,
         translate: Callable[[bytes], str | None] | None = None,
-        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         """Run a tool. See `ExecutionContext.run`."""
         lines = LastLines(self.sink)
         translated = None if translate is None or capture_stdout else TranslatedStream(translate, lines, self.masker)
-        command = NativeCommand(argv, variables or {}, cwd)
-        return self._run(command, lines, translated, capture_stdout=capture_stdout, capture_filter=capture_filter)
+        return self._run(NativeCommand(argv, variables or {}, cwd), lines, translated, capture_stdout=capture_stdout)
 
     def run_native(self, command: NativeCommand, write: Callable[[str], None]) -> ToolResult:
         """Run a command for `nyl exec`, streaming its masked stdout to `write` separately from stderr."""
@@ -130,7 +129,6 @@ class UnitContext:
         stdout: MaskedStream | TranslatedStream | None,
         *,
         capture_stdout: bool = False,
-        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         from nyl.core.process.supervision import ToolCall
         from nyl.core.process.tools import run_tool
@@ -146,7 +144,7 @@ class UnitContext:
             grace=self.grace,
             capture_stdout=capture_stdout,
             stdout=None if stdout is None else stdout.feed,
-            capture_filter=capture_filter,
+            capture_filter=self.capture_filter,
         )
         result = run_tool(call)
         for stream in (transcript, stdout):
@@ -199,6 +197,22 @@ class UnitContext:
     def mask(self, secret: str) -> None:
         """Mask a value in all later output and logs."""
         self.masker.add(secret)
+
+
+@contextmanager
+def filtering_capture(context: ExecutionContext, keep: Callable[[bytes], bytes]) -> Iterator[None]:
+    """Limit memory use: `keep` receives each unmasked chunk of captured stdout and returns the bytes to keep.
+
+    Other implementations of `ExecutionContext` capture all output.
+    """
+    if not isinstance(context, UnitContext):
+        yield
+        return
+    context.capture_filter = keep
+    try:
+        yield
+    finally:
+        context.capture_filter = None
 
 
 def private_folder() -> AbstractContextManager[Path]:

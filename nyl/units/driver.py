@@ -141,13 +141,11 @@ class ExecutionContext(Protocol):
         cwd: Path | None = None,
         capture_stdout: bool = False,
         translate: Callable[[bytes], str | None] | None = None,
-        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         """Run a tool in a new process group, streaming masked output and honoring the deadline and cancellation.
 
         `variables` are added to the unit's environment. `capture_stdout` returns stdout instead of showing it.
-        Otherwise `translate` may replace each line of stdout, or hide it by returning None. `capture_filter` limits
-        memory use: it receives each unmasked chunk of captured stdout and returns the bytes to keep.
+        Otherwise `translate` may replace each line of stdout, or hide it by returning None.
         """
 
     def located(self, path: str, source: str = "") -> Path:

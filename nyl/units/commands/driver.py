@@ -21,6 +21,7 @@ from nyl.units.commands.steps import (
     run_step,
     step_failure,
 )
+from nyl.units.context import filtering_capture
 from nyl.units.driver import Capability, ExecutionContext, ReceiptFacts, RecoveryPolicy, ResolvedUnit, TeardownOrder
 from nyl.units.inputs import InputFiles, Inputs
 from nyl.units.outcomes import (
@@ -231,7 +232,8 @@ def plan_step(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext
         room -= len(kept)
         return kept
 
-    result, _ = run_step(argv, unit, context, capture_stdout=True, capture_filter=within_limit)
+    with filtering_capture(context, within_limit):
+        result, _ = run_step(argv, unit, context, capture_stdout=True)
     problem = _plan_failure(argv[0], result, unit.timeout)
     if problem is not None:
         return problem

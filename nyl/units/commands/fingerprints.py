@@ -11,7 +11,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.durations import format_duration
 from nyl.core.tool_result import ToolResult
 from nyl.units.commands.steps import run_step
-from nyl.units.context import UnitContext
+from nyl.units.context import UnitContext, filtering_capture
 from nyl.units.driver import ResolvedUnit
 
 _TIME_LIMIT = timedelta(seconds=30)
@@ -35,7 +35,8 @@ def fingerprint(
         digest.update(chunk)
         return b""
 
-    result, _ = run_step(argv, unit, context, capture_stdout=True, capture_filter=hash_chunk)
+    with filtering_capture(context, hash_chunk):
+        result, _ = run_step(argv, unit, context, capture_stdout=True)
     if result.cancelled:
         raise NylError(
             Code.RUN_CANCELLED,

@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from signal import Signals
@@ -69,7 +69,6 @@ def run_step(
     receipt: ReceiptFacts | None = None,
     *,
     capture_stdout: bool = False,
-    capture_filter: Callable[[bytes], bytes] | None = None,
 ) -> tuple[ToolResult, StepFiles]:
     """Run a step in the checkout."""
     files = prepare_step(context.temporary, unit.spec.get("values", {}), receipt)
@@ -79,10 +78,7 @@ def run_step(
     # Other kinds run their fingerprints here too, and may give the field another meaning.
     directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
     cwd = context.located(os.fsdecode(directory.encode())) if directory else None
-    result = context.run(
-        argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout, capture_filter=capture_filter
-    )
-    return result, files
+    return context.run(argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout), files
 
 
 def step_failure(program: str, result: ToolResult, timeout: timedelta, retryable: bool) -> Failed | Uncertain | None:

@@ -55,21 +55,13 @@ class TrialContext(UnitContext):
         cwd: Path | None = None,
         capture_stdout: bool = False,
         translate: Callable[[bytes], str | None] | None = None,
-        capture_filter: Callable[[bytes], bytes] | None = None,
     ) -> ToolResult:
         """Run a tool, or a substitute that produces the fault."""
         self.started.append(tuple(argv))
         inject = self.mishap is not None and len(self.started) == self.at
         if inject:
             argv = self._inject_fault()
-        result = super().run(
-            argv,
-            variables=variables,
-            cwd=cwd,
-            capture_stdout=capture_stdout,
-            translate=translate,
-            capture_filter=capture_filter,
-        )
+        result = super().run(argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout, translate=translate)
         if inject:
             self._fault_time = time.monotonic()
         return result

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from nyl.core.strict_json import finite, no_constant
 from nyl.core.tool_result import ToolResult
+from nyl.units.context import filtering_capture
 from nyl.units.outcomes import FailureCategory
 from nyl.units.streams.excerpts import Excerpt
 from nyl.units.terraform.binary import check_version
@@ -103,7 +104,8 @@ def plan_text(workdir: Workdir, plan: SavedPlan) -> str:
     if plan.is_empty:
         return ""
     excerpt = Excerpt(2 * _MAX_PLAN_CHARACTERS, _HEADING.encode())
-    result = workdir.read("show", "-no-color", str(plan.file), capture_filter=excerpt)
+    with filtering_capture(workdir.context, excerpt):
+        result = workdir.read("show", "-no-color", str(plan.file))
     if result.exit_code != 0:
         raise workdir.failed("show", result)
     text = workdir.context.readable(result.stdout + excerpt.rest)

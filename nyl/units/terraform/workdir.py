@@ -122,17 +122,10 @@ class Workdir(Struct, frozen=True, dict=True):
         result = self.context.run(argv, variables=self.variables, cwd=self.folder, translate=translate)
         return self._check_result(result)
 
-    def read(
-        self,
-        *arguments: str,
-        variables: Mapping[str, str] = PRIVATE,
-        capture_filter: Callable[[bytes], bytes] | None = None,
-    ) -> ToolResult:
+    def read(self, *arguments: str, variables: Mapping[str, str] = PRIVATE) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start."""
         merged = {**self.variables, **variables}
-        result = self.context.run(
-            self._argv(arguments), variables=merged, cwd=self.folder, capture_stdout=True, capture_filter=capture_filter
-        )
+        result = self.context.run(self._argv(arguments), variables=merged, cwd=self.folder, capture_stdout=True)
         return self._check_result(result)
 
     def read_json(self, *arguments: str, **hooks: Any) -> Any:
