@@ -15,10 +15,10 @@ PLACEHOLDER = "\ufdd0"
 
 _SYNTAX = (
     r"(?P<comment>(?<![^ \t\n])#.*)|(?P<alias>\*[\w-]+)|[&!][^\s,\[\]{}]*|^(?P<document>---|\.\.\.)(?!\S)"
-    r"""|(?P<quoted>"(?:[^"\\]|\\[\s\S])*+"|'(?:[^']|'')*+')|(?P<open>[\[{])|(?P<close>[\]}])"""
+    r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')|(?P<open>[\[{])|(?P<close>[\]}])"""
 )
-_PLAIN = r"(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))++"
-_FLOW_PLAIN = r"(?:[^ \t\n:,\[\]{}]|:(?=[^\s,\[\]{}])|[ \t\n]++(?![#,\[\]{}]|:\s))++"
+_PLAIN = r"(?>(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))+)"
+_FLOW_PLAIN = r"(?>(?:[^ \t\n:,\[\]{}]|:(?=[^\s,\[\]{}])|[ \t\n]++(?![#,\[\]{}]|:\s))+)"
 _BLOCK_TOKEN = re.compile(
     rf"{_SYNTAX}|(?P<item>[-?])(?!\S)|(?P<block>[|>][-+\d]*(?!\S).*)|(?![ \t])(?P<plain>{_PLAIN})", re.MULTILINE
 )
@@ -102,5 +102,5 @@ def _block_end(text: str, header: re.Match[str], parent: int) -> int:
 
 
 def _skip(pattern: str, text: str, position: int) -> int:
-    match = re.compile(f"(?:{pattern})++").match(text, position)
+    match = re.compile(f"(?>(?:{pattern})+)").match(text, position)
     return match.end() if match else position

@@ -39,7 +39,7 @@ _ESCAPED = re.compile("\ue001([\ue000-\uefff])|([\ue000\ue002])|([\ue800-\uebff]
 
 
 # Safe without quotes: cannot be a number or date in either YAML version, and contains no terminator.
-_PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]++|:(?=[^ ])|[ ](?=[^ #]))*+", re.ASCII)
+_PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]++|:(?=[^ ])|[ ](?=[^ #]))*", re.ASCII)
 _RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 # A literal block may start with spaces or blank lines; the emitter adds an indentation indicator.
 _BLOCK_START = re.compile(r"\n* *\S")

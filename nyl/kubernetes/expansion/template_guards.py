@@ -16,9 +16,9 @@ HIGH_ENTROPY = (
 LOW_ENTROPY = "keys|values|shuffle|randInt"
 """Functions with few possible results, so that two renders can match by chance."""
 
-_LITERAL = r""""(?:[^"\\]++|\\.)*+"|`[^`]*+`|'(?:[^'\\]|\\.)*+'"""
-_ACTION = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_LITERAL})*+))""", re.DOTALL)
-_ARGUMENTS = rf"""(?:[^|()"`']|{_LITERAL}|\((?:[^()"`']|{_LITERAL})*+\))*+"""
+_LITERAL = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
+_ACTION = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_LITERAL})*))""", re.DOTALL)
+_ARGUMENTS = rf"""(?>(?:[^|()"`']|{_LITERAL}|\((?:[^()"`']|{_LITERAL})*\))*)"""
 _UNORDERED_PIPE = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
 _ORDER_IGNORED = (
     rf"(?:keys|values)(?={_ARGUMENTS}{_UNORDERED_PIPE})"
