@@ -9,6 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.engine.admin.activity import read_activity
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.deletion.ownership import leaving_warning
@@ -59,7 +60,8 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
     invocation = open_invocation(workspace, selection, SourceChoice())
     invocation.states.batch(invocation.order)
     sections = tuple(_section(invocation, name, request.revision) for name in invocation.order)
-    return Report(ReportKind.STATUS, sections)
+    activity = read_activity(invocation, request.revision) if request.with_activity else None
+    return Report(ReportKind.STATUS, sections, activity=activity)
 
 
 def _section(invocation: Invocation, name: str, revision: str | None) -> EnvironmentReport:

@@ -1,11 +1,14 @@
 """The history and context that the status page adds to a status report."""
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from nyl.core.clock import Instant
-from nyl.state.model.documents import Hold
+
+if TYPE_CHECKING:
+    from nyl.state.model.documents import Hold
 
 
 class Approvers(Struct, frozen=True):
@@ -37,7 +40,7 @@ class Activity(Struct, frozen=True):
     project: str
     at: Instant
     runs: tuple[RecentRun, ...] = ()
-    holds: Mapping[tuple[str, str], Hold] = {}
+    holds: Mapping[tuple[str, str], "Hold"] = {}
     unavailable: tuple[str, ...] = ()
     """The environments whose history could not be read."""
     local: bool = False

@@ -160,6 +160,8 @@ class StatusRequest(Struct, frozen=True):
 
     selection: Selection
     revision: str | None = None
+    with_activity: bool = False
+    """Whether to read recent runs too, which fetches history in a shallow clone."""
 
 
 class VerifyRequest(Struct, frozen=True):

@@ -10,6 +10,7 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
 from nyl.core.spool import SpooledText
+from nyl.engine.model.activity import Activity
 from nyl.engine.model.references import UnitGraph
 from nyl.project.units import ApprovalPolicy
 from nyl.units.outcomes import ResourceChange
@@ -345,6 +346,8 @@ class Report(Struct, frozen=True):
     """ValidateReport: the DeploymentTargets that were checked."""
     unit_count: int = 0
     """ValidateReport: the number of unit declarations that the checked environments select."""
+    activity: Activity | None = None
+    """StatusReport: read only for the HTML page."""
 
     @property
     def exit(self) -> Exit:

@@ -1,0 +1,101 @@
+"""Read recent runs and holds for the status page."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.engine.context.states import ReadState
+from nyl.engine.model.activity import Activity, Approvers, RecentRun
+from nyl.engine.prepare.invocation import Invocation
+from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT
+from nyl.state.storage.access import StateAccess
+from nyl.state.storage.history import TransitionCommit, history
+
+_RUNS_PER_ENVIRONMENT = 10
+
+
+def read_activity(invocation: Invocation, revision: str | None) -> Activity:
+    """Read the activity of the selected environments. Unreadable history does not fail the command."""
+    workspace, states, unavailable = invocation.workspace, dict[str, ReadState](), list[str]()
+    for name in invocation.order:
+        try:
+            store, snapshot = invocation.states.read(workspace.worktree.environments[name])
+            store.check_project(snapshot)
+            states[name] = store, store.read_at(revision) if revision else snapshot
+        except NylError as error:
+            if error.diagnostic.code is not Code.STATE_MISSING:
+                unavailable.append(name)
+    _prefetch(store.access for store, _ in states.values())
+    runs: list[RecentRun] = []
+    for name, (store, snapshot) in states.items():
+        try:
+            runs += [_run(name, entry) for entry in history(store.access, snapshot, limit=_RUNS_PER_ENVIRONMENT)]
+        except NylError:
+            unavailable.append(name)
+    return Activity(
+        workspace.folder.name,
+        workspace.clock.now(),
+        tuple(sorted(runs, key=lambda run: run.at, reverse=True)),
+        {
+            (name, unit): document.hold
+            for name, (_, snapshot) in states.items()
+            for unit, document in snapshot.desired.items()
+            if document.hold
+        },
+        tuple(unavailable),
+        workspace.is_local,
+        revision,
+    )
+
+
+def _prefetch(accesses: Iterable[StateAccess]) -> None:
+    """Deepen a shallow clone with one fetch per remote, instead of one per environment."""
+    by_remote = defaultdict[str, list[StateAccess]](list)
+    for access in accesses:
+        if access.repository.is_shallow:
+            by_remote[access.remote.description].append(access)
+    for group in by_remote.values():
+        with suppress(NylError):  # `history` fails for the environments that needed this fetch.
+            group[0].remote.fetch_depth(_RUNS_PER_ENVIRONMENT, *(ref for access in group for ref in access.refs.state))
+
+
+def _run(environment: str, entry: TransitionCommit) -> RecentRun:
+    summary, trailers = entry.record.summary, entry.record.trailers
+    operation, units = trailers.get(OPERATION, ""), [_mapping(unit) for unit in entry.record.units.values()]
+    requests = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
+    if operation in ("hold", "resume"):  # Elsewhere, a unit's reason can quote tool output.
+        requests += units
+    return RecentRun(
+        environment,
+        entry.at,
+        operation,
+        entry.author,
+        trailers.get(SOURCE_COMMIT, ""),
+        trailers.get(RUNNER, ""),
+        next((str(request["reason"]) for request in requests if request.get("reason")), ""),
+        Counter(str(unit[key]) for unit in units for key in ("result", "finding") if key in unit),
+        _approvers(summary),
+    )
+
+
+def _approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
+    units = defaultdict[tuple[tuple[str, ...], str, str], list[str]](list)
+    if "identity" in (requested := _mapping(summary.get("requested"))):
+        units[_identify(requested)] = []
+    for unit, approval in _mapping(summary.get("approvals")).items():
+        units[_identify(_mapping(approval))].append(unit)
+    return tuple(Approvers(*people, tuple(names)) for people, names in units.items())
+
+
+def _identify(record: Mapping[str, Any]) -> tuple[tuple[str, ...], str, str]:
+    by = record.get("by") or []
+    names = tuple(map(str, by if isinstance(by, list) else [by]))
+    return names, str(record.get("identity") or ""), str(record.get("url") or record.get("source") or "")
+
+
+def _mapping(value: object) -> Mapping[str, Any]:
+    """Treat a malformed summary entry as empty, because commit messages have no schema."""
+    return value if isinstance(value, dict) else {}
