@@ -21,6 +21,7 @@ from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.git.config import Identity
 from nyl.state.leasing.session import Session
 from nyl.state.model import commit_message as transitions
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.changes import Consumption, Landed, Transition
 from nyl.state.model.documents import (
     Data,
@@ -31,6 +32,7 @@ from nyl.state.model.documents import (
     ObservedUnit,
     StateRecord,
 )
+from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 
@@ -72,6 +74,8 @@ class Change(Struct, frozen=True):
     """Whether to delete the environment's state."""
     environment: EnvironmentRecord | None = None
     observations: Mapping[str, Mapping[ObservationType, Observation]] = {}
+    attestations: Mapping[str, Attestations | None] = {}
+    promotions: Mapping[str, PromotionRecord] = {}
 
 
 Decide = Callable[[StateSnapshot, Actor], Change]
@@ -133,6 +137,8 @@ def transition_of(workspace: Workspace, operation: Operation, change: Change, ac
         ends=change.ends,
         environment=change.environment,
         observations=change.observations,
+        attestations=change.attestations,
+        promotions=change.promotions,
     )
 
 

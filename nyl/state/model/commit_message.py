@@ -72,14 +72,14 @@ def with_trailers(trailers: Mapping[str, str], read_desired: str, read_observed:
     return {**merged, **read}
 
 
-def parse_transition(message: str) -> TransitionRecord:
+def parse_transition(message: str, *, with_summary: bool = True) -> TransitionRecord:
     """Parse a commit message. One that nyl did not write has only a headline."""
     headline, _, body = message.strip("\n").partition("\n\n")
     middle, _, last = body.rpartition("\n\n")
     trailers = _trailers(last)
     if ENVIRONMENT not in trailers:
         return TransitionRecord(headline)
-    return TransitionRecord(headline, _summary(middle), trailers)
+    return TransitionRecord(headline, _summary(middle) if with_summary else {}, trailers)
 
 
 def _inline_json(value: object) -> str:

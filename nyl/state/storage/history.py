@@ -7,7 +7,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.shallow import FULL_DEPTH, stored_parents
+from nyl.git.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.state.model.commit_message import ENVIRONMENT, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.renames import environment_names
 from nyl.state.model.snapshot import StateSnapshot
@@ -29,23 +29,29 @@ class TransitionCommit(Struct, frozen=True):
     record: TransitionRecord
 
 
-def walk(access: StateAccess, tip: str, expected: int = _FIRST_DEPTH) -> Iterator[TransitionCommit]:
+def walk(
+    access: StateAccess, tip: str, expected: int = _FIRST_DEPTH, *, summaries: bool = True
+) -> Iterator[TransitionCommit]:
     """Yield the commits of a state ref from `tip`, newest first, deepening a shallow clone as they are consumed.
 
     The first fetch covers `expected` commits; use `islice(walk(access, tip, n), n)` for the last n. The walk ends only
     at the ref's first commit. Raises NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if history cannot be fetched.
+    Without `summaries`, only headlines and trailers are parsed.
     """
     repository, count, depth = access.repository, 0, 0
     while True:
-        was_shallow = repository.is_shallow
+        was_shallow, old_boundary = repository.is_shallow, boundary(repository)
         # Other parents are archives, such as worktree snapshots.
         log = repository.checked("log", "-z", "--first-parent", f"--skip={min(count, 1)}", f"--format={_FIELDS}", tip)
         parts = log.decode(errors="replace").split("\0")
         for commit, seconds, author, message in zip(*[iter(parts)] * 4, strict=False):
-            yield TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, parse_transition(message))
+            record = parse_transition(message, with_summary=summaries)
+            yield TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, record)
             tip, count = commit, count + 1
         if not was_shallow or not stored_parents(repository, [tip])[tip]:
             return
+        if tip in old_boundary - boundary(repository):
+            continue  # another walk has deepened the clone
         if depth == FULL_DEPTH:
             raise history_unavailable(access.refs, access.remote.description)
         reached = max(count, depth)

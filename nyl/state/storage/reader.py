@@ -194,9 +194,11 @@ class DocumentReader:
         documents = {name: parsed[name] if name in parsed else known.documents[name] for name in files}
         return Section({name: file.blob for name, file in files.items()}, documents)
 
-    def artifact(self, observed_commit: str, unit: str, name: str, expected: str) -> Data:
-        """Read an artifact and verify its digest."""
-        path = self._paths.artifact(unit, name)
+    def artifact(
+        self, observed_commit: str, unit: str, name: str, expected: str, paths: StatePaths | None = None
+    ) -> Data:
+        """Read an artifact and verify its digest. Pass `paths` for a commit from before the state was moved."""
+        path = (paths or self._paths).artifact(unit, name)
         return self._read_artifact(Origin(observed_commit, path), self.find(observed_commit, path), expected)
 
     def changed_since(self, before: str, observed_commit: str) -> frozenset[str]:
@@ -279,9 +281,9 @@ class DocumentReader:
         desired, observed = trees[desired_commit], trees[observed_commit]
         return state_files(self._paths, (desired_commit, desired), (observed_commit, observed))
 
-    def tree(self, commit: str) -> Mapping[str, TreeEntry]:
-        """Return a commit's files under the state directory, by path from the root."""
-        directory = self._paths.path
+    def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:
+        """Return a commit's files under the state directory or that of `paths`, by path from the root."""
+        directory = (paths or self._paths).path
         if directory and self.find(commit, directory) is None:
             return {}
         return self._objects.tree(commit, directory)

@@ -1,0 +1,212 @@
+"""Read an environment's settled states from its history."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import pairwise
+
+from nyl.core.clock import Instant
+from nyl.engine.model.results import AttestationReport
+from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
+from nyl.engine.rules.attestations import attestation_reports, environment_names
+from nyl.state.encoding import codec
+from nyl.state.model.attestations import (
+    ENVIRONMENT_SCOPE,
+    Attestation,
+    Subject,
+    declared_names,
+    receipt_subject,
+    results_for,
+)
+from nyl.state.model.commit_message import READ_OBSERVED, RUN_ID
+from nyl.state.model.documents import Data, DesiredUnit, EnvironmentRecord, ObservedUnit, Settled
+from nyl.state.model.lease import dead_runs, needs_import, recorded_runs
+from nyl.state.model.paths import FileRole
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.store import StateStore
+
+
+class SettledStates:
+    """An environment's settled states as of `snapshot`, newest first.
+
+    Iteration deepens a shallow clone as needed, and can raise NYL-SOURCE-MISSING and NYL-REMOTE-UNAVAILABLE.
+    """
+
+    def __init__(self, store: StateStore, snapshot: StateSnapshot) -> None:
+        self.snapshot = snapshot
+        self.reader = RevisionReader(store.access)
+        self.desired = Timeline(store.access, snapshot.desired_commit, FileRole.DESIRED)
+        self.observed = Timeline(store.access, snapshot.observed_commit, FileRole.OBSERVED)
+        self._states: dict[str, SettledState | None] = {}
+
+    def __iter__(self) -> Iterator["SettledState"]:
+        return filter(None, map(self._state, self.desired))
+
+    @cached_property
+    def current(self) -> "SettledState | None":
+        """The state that the environment is in now, if it is settled."""
+        settled = self.snapshot.settled
+        newest = next(iter(self), None) if settled else None
+        return newest if newest and newest.settled == settled else None
+
+    def named(self, desired_commit: str) -> "SettledState | None":
+        """Return the state of a full or abbreviated desired commit, at any age."""
+        revision = next((revision for revision in self.desired if revision.commit.startswith(desired_commit)), None)
+        return self._state(revision) if revision else None
+
+    def _state(self, revision: Revision) -> "SettledState | None":
+        if revision.commit not in self._states:
+            self._states[revision.commit] = self._read_state(revision)
+        return self._states[revision.commit]
+
+    def _read_state(self, revision: Revision) -> "SettledState | None":
+        record = self._record(revision)
+        if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
+            return None
+        previous = self._record(self.desired.parent(revision))
+        if RUN_ID not in revision.trailers or (previous and previous.settled == record.settled):
+            return None
+        observed = self._observed_revision(revision)
+        return SettledState(record.settled, record, self, revision, observed) if observed else None
+
+    def _record(self, revision: Revision | None) -> EnvironmentRecord | None:
+        if revision is None:
+            return None
+        return self.reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment, b"settled")
+
+    def _observed_revision(self, desired: Revision) -> Revision | None:
+        """Return the first observed commit that a desired commit's run wrote, or else the one that it read."""
+        written = None
+        for revision in self.observed:
+            if revision.commit == desired.trailers.get(READ_OBSERVED):
+                return written or revision
+            if revision.trailers.get(RUN_ID) == desired.trailers[RUN_ID]:
+                written = revision
+        return written
+
+
+@dataclass(frozen=True, eq=False)
+class SettledState:
+    """A source commit that ran completely, with its receipts and attestations. Documents are read on demand."""
+
+    settled: Settled
+    record: EnvironmentRecord
+    _states: SettledStates
+    _desired: Revision
+    _observed: Revision
+
+    @property
+    def desired_commit(self) -> str:
+        """The commit that added or changed `settled`. It identifies the state."""
+        return self._desired.commit
+
+    @property
+    def observed_commit(self) -> str:
+        """The observed commit that the run wrote or read."""
+        return self._observed.commit
+
+    @property
+    def run(self) -> str:
+        """The run that settled the environment."""
+        return self._desired.trailers[RUN_ID]
+
+    @property
+    def position(self) -> int:
+        """The distance from the desired ref's tip. An older state has a higher position."""
+        return self._desired.position
+
+    @property
+    def ended_at(self) -> Instant | None:
+        """The time of the first commit that changed one of the receipts or added a condition."""
+        later = self._states.observed.since(self._lifetime[-1])[1:]
+        return later[0].at if later else None
+
+    def soaked_until(self, now: Instant) -> Instant:
+        """Return the state's end or `now`, or the start of a live or unimported run if that is earlier."""
+        lease, runs = self._states.snapshot.lease, self._states.snapshot.runs
+        inactive = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
+        inactive |= {run for run in dead_runs(lease, runs, now) if not needs_import(runs[run])}
+        return min([self.ended_at or now, *(runs[run].record.started_at for run in runs.keys() - inactive)])
+
+    def desired(self, unit: str) -> DesiredUnit | None:
+        """Return a unit's desired document; None outside the ownership set."""
+        if unit not in self.record.ownership:
+            return None
+        return self._states.reader.read(codec.DESIRED_UNIT, self._desired, self._desired.paths.desired(unit))
+
+    def observed(self, unit: str) -> ObservedUnit | None:
+        """Return a unit's observed document; None outside the ownership set."""
+        return self._states.reader.observed(self._observed, unit) if unit in self.record.ownership else None
+
+    def artifact(self, unit: str, name: str) -> Data | None:
+        """Return an artifact of a unit's receipt, if it has one with that name."""
+        observed, documents = self.observed(unit), self._states.reader.access.documents
+        digest = observed.receipt.artifacts.get(name) if observed and observed.receipt else None
+        return documents.artifact(self.observed_commit, unit, name, digest, self._observed.paths) if digest else None
+
+    @cached_property
+    def declared(self) -> Mapping[str, tuple[str, ...]]:
+        """The declared attestation names, by unit or `ENVIRONMENT_SCOPE`. Scopes without any are omitted."""
+        reader, paths = self._states.reader, self._desired.paths
+        (files,) = reader.files(self._desired, {unit: paths.desired(unit) for unit in self.record.ownership})
+        documents = reader.read_many(codec.DESIRED_UNIT, files, b"attestations")
+        declared = {unit: declared_names(document.spec) for unit, document in documents.items()}
+        declared[ENVIRONMENT_SCOPE] = environment_names(self.record)
+        return {scope: names for scope, names in declared.items() if names}
+
+    @cached_property
+    def results(self) -> Mapping[str, Mapping[str, Attestation]]:
+        """The last results before the state's end, by scope like `declared`. They can include undeclared names."""
+        reader, last, units = self._states.reader, self._lifetime[-1], self.record.ownership
+        files, observed_files = reader.files(
+            last,
+            {unit: last.paths.attestations(unit) for unit in units},
+            {unit: last.paths.observed(unit) for unit in units},
+        )
+        observed = reader.read_many(codec.OBSERVED_UNIT, {unit: observed_files[unit] for unit in files})
+        results = {
+            unit: results_for(stored, receipt_subject(observed[unit]))
+            for unit, stored in reader.read_many(codec.ATTESTATIONS, files).items()
+        }
+        results[ENVIRONMENT_SCOPE] = self._environment_results()
+        return {scope: by_name for scope, by_name in results.items() if by_name}
+
+    @cached_property
+    def attestations(self) -> Mapping[str, tuple[AttestationReport, ...]]:
+        """The status of every declared or recorded name, by scope like `declared`."""
+        reports = {}
+        for scope in sorted({*self.declared, *self.results}):
+            results = self.results.get(scope, {})
+            reports[scope] = attestation_reports(dict.fromkeys((*self.declared.get(scope, ()), *results)), results)
+        return reports
+
+    def _environment_results(self) -> dict[str, Attestation]:
+        # Adding a unit does not end a state, so a newer state can replace the file while this one lasts.
+        results: dict[str, Attestation] = {}
+        for revision in self._lifetime:
+            stored = self._states.reader.read(
+                codec.ATTESTATIONS, revision, revision.paths.attestations(ENVIRONMENT_SCOPE)
+            )
+            results.update(results_for(stored, Subject(receipts=self.settled.receipts)))
+        return results
+
+    @cached_property
+    def _lifetime(self) -> list[Revision]:
+        """The observed commits before the state's end, oldest first."""
+        revisions = self._states.observed.since(self._observed)
+        ends = (index for index, pair in enumerate(pairwise(revisions), 1) if self._is_ended_by(*pair))
+        return revisions[: next(ends, None)]
+
+    def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
+        reader = self._states.reader
+
+        def has_condition(at: Revision, unit: str) -> bool:
+            observed = reader.observed(at, unit, b"condition")
+            return observed is not None and observed.condition is not None
+
+        changed = reader.changed_units(parent, revision)
+        return any(
+            receipt_subject(reader.observed(parent, unit)) != receipt_subject(reader.observed(revision, unit))
+            for unit in self.record.ownership
+            if unit in changed
+        ) or any(has_condition(revision, unit) and not has_condition(parent, unit) for unit in changed)

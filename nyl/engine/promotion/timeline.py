@@ -1,0 +1,157 @@
+"""Lazy access to the files of a state's earlier commits, across `nyl state move`."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import count, islice
+from typing import Any, TypeVar
+
+from msgspec import Struct
+
+from nyl.core.clock import Instant
+from nyl.git.shallow import stored_parents
+from nyl.state.encoding import codec
+from nyl.state.encoding.codec import Codec, Origin
+from nyl.state.model.commit_message import ENVIRONMENT, EVALUATED_AT, OPERATION, parse_transition
+from nyl.state.model.coordination import stored_location
+from nyl.state.model.documents import Data, ObservedUnit
+from nyl.state.model.paths import FileRole, StatePaths
+from nyl.state.model.renames import environment_names
+from nyl.state.storage.access import StateAccess
+from nyl.state.storage.history import TransitionCommit, walk
+from nyl.state.storage.reader import StoredFile
+
+_T = TypeVar("_T")
+
+
+class Revision(Struct, frozen=True):
+    """A commit of a state ref, and the state's directory in it. The tip has `position` 0."""
+
+    commit: str
+    position: int
+    paths: StatePaths
+    at: Instant
+    trailers: Mapping[str, str]
+
+
+class Timeline:
+    """The commits of one state ref, from a fixed tip back to the state's initialization. Each is read once."""
+
+    def __init__(self, access: StateAccess, tip: str, side: FileRole) -> None:
+        self._unread = _revisions(access, tip, side)
+        self._read: list[Revision] = []
+
+    def __iter__(self) -> Iterator[Revision]:
+        for position in count():
+            if (revision := self._at(position)) is None:
+                return
+            yield revision
+
+    def parent(self, revision: Revision) -> Revision | None:
+        """Return the commit before `revision`; None for the first."""
+        return self._at(revision.position + 1)
+
+    def since(self, revision: Revision) -> list[Revision]:
+        """Return `revision` and all later commits, oldest first."""
+        return self._read[revision.position :: -1]
+
+    def _at(self, position: int) -> Revision | None:
+        self._read.extend(islice(self._unread, max(0, position + 1 - len(self._read))))
+        return self._read[position] if position < len(self._read) else None
+
+
+def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revision]:
+    location: Data = stored_location(access.refs.location)
+    entries = walk(access, tip, summaries=False)
+    for position in count():
+        entry, paths = next(entries, None), StatePaths(location.get("path", ""))
+        blob = entry and access.documents.find(entry.commit, paths.state)
+        if entry is None or blob is None:
+            return
+        yield Revision(entry.commit, position, paths, _evaluated_at(entry), entry.record.trailers)
+        if origin := _moved_from(access, entry, StoredFile(Origin(entry.commit, paths.state), blob)):
+            access.fetch_history(entry.commit)
+            # The old tips are the last parents: the desired, then the observed one if two refs became one.
+            is_joined = _is_single_ref(location) and not _is_single_ref(origin)
+            parents = stored_parents(access.repository, [entry.commit])[entry.commit]
+            previous = parents[-2 if is_joined and side is FileRole.DESIRED else -1]
+            location, entries = origin, walk(access, previous, summaries=False)
+
+
+def _is_single_ref(location: Data) -> bool:
+    return location.get("desiredRef") == location.get("observedRef")
+
+
+def _moved_from(access: StateAccess, entry: TransitionCommit, state_file: StoredFile) -> Data | None:
+    """Return the state's previous location if this commit moved or renamed the whole state."""
+    trailers = entry.record.trailers
+    if trailers.get(OPERATION) != "state-move" or parse_transition(access.message(entry.commit)).units:
+        return None
+    record = access.documents.one(codec.STATE_RECORD, state_file)
+    return (
+        record.events[-1].get("from") if record.events and trailers[ENVIRONMENT] in environment_names(record) else None
+    )
+
+
+def _evaluated_at(entry: TransitionCommit) -> Instant:
+    try:
+        return Instant.parse(entry.record.trailers.get(EVALUATED_AT, ""))
+    except ValueError:
+        return entry.at
+
+
+@dataclass
+class RevisionReader:
+    """Reads single documents from revisions. Each blob is parsed at most once."""
+
+    access: StateAccess
+    _documents: dict[str, Any] = field(default_factory=dict)
+    _blobs: dict[Origin, str | None] = field(default_factory=dict)
+    _matches: dict[tuple[str, bytes], bool] = field(default_factory=dict)
+    _changes: dict[str, frozenset[str]] = field(default_factory=dict)
+
+    def read(self, kind: Codec[_T], revision: Revision, path: str, containing: bytes = b"") -> _T | None:
+        """Return a document; None if its file does not exist or lacks the text `containing`."""
+        origin = Origin(revision.commit, path)
+        if origin not in self._blobs:
+            self._blobs[origin] = self.access.documents.find(revision.commit, path)
+        blob = self._blobs[origin]
+        return self.read_many(kind, {path: StoredFile(origin, blob)}, containing).get(path) if blob else None
+
+    def read_many(self, kind: Codec[_T], files: Mapping[str, StoredFile], containing: bytes = b"") -> dict[str, _T]:
+        """Return the documents whose files have the text `containing`, without parsing the others."""
+        documents = self.access.documents
+        if containing:
+            unread = documents.contents(
+                file.blob for file in files.values() if (file.blob, containing) not in self._matches
+            )
+            self._matches |= {(blob, containing): containing in content for blob, content in unread.items()}
+            files = {name: file for name, file in files.items() if self._matches[file.blob, containing]}
+        for file in files.values():
+            if file.blob not in self._documents:
+                self._documents[file.blob] = documents.one(kind, file)
+        return {name: self._documents[file.blob] for name, file in files.items()}
+
+    def files(self, revision: Revision, *paths: Mapping[str, str]) -> list[dict[str, StoredFile]]:
+        """Look up groups of paths, each by unit, with one listing. Missing files are omitted."""
+        tree = self.access.documents.tree(revision.commit, revision.paths)
+        return [
+            {
+                unit: StoredFile(Origin(revision.commit, path), tree[path].oid)
+                for unit, path in group.items()
+                if path in tree
+            }
+            for group in paths
+        ]
+
+    def observed(self, revision: Revision, unit: str, containing: bytes = b"") -> ObservedUnit | None:
+        """Return a unit's observed document, like `read`."""
+        return self.read(codec.OBSERVED_UNIT, revision, revision.paths.observed(unit), containing)
+
+    def changed_units(self, parent: Revision, revision: Revision) -> frozenset[str]:
+        """Return the units whose observed documents a commit added, changed or deleted."""
+        if revision.commit not in self._changes:
+            files = map(revision.paths.parse, self.access.changed_paths(parent.commit, revision.commit))
+            self._changes[revision.commit] = frozenset(
+                file.unit for file in files if file and file.role is FileRole.OBSERVED
+            )
+        return self._changes[revision.commit]
