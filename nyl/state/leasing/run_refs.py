@@ -16,7 +16,8 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.errors import lease_lost
-from nyl.state.storage.writer import Committer, batch_files
+from nyl.state.storage.run_layout import RunLayout
+from nyl.state.storage.writer import Committer
 
 _SAVES = 3
 """Attempts to save results to the run ref after the lease is lost."""
@@ -43,6 +44,7 @@ class OwnRefs:
         self._request = request
         self._attempts: dict[str, Position] = {}
         self._recorded = False
+        self._layout = RunLayout()
 
     @property
     def recorded(self) -> bool:
@@ -64,7 +66,7 @@ class OwnRefs:
         """Push the pending results and a batch's start records, and update the lease."""
         refs, before = self._access.refs, self.position
         run, lease = _apply_batch(before, self.pending, batch)
-        files = batch_files(replace(batch, checkpoints=self.pending))
+        files = self._layout.files(replace(batch, checkpoints=self.pending))
         lease_commit, run_commit = self._access.writer.write(
             [
                 self.committer.lease(lease, (before.lease_commit,)),
@@ -116,7 +118,7 @@ class OwnRefs:
         """Write the run's last commit, marked finished and with all pending results, without pushing it."""
         before = self.position
         run = replace(_apply_batch(before, self.pending, Batch())[0], state=RunState.FINISHED)
-        spec = self.committer.run(run, batch_files(Batch(self.pending)), (before.run_tip,))
+        spec = self.committer.run(run, self._layout.files(Batch(self.pending)), (before.run_tip,))
         (run_tip,) = self._access.writer.write([spec])
         return replace(before, run=run, run_tip=run_tip)
 

@@ -24,6 +24,7 @@ from nyl.state.model.paths import LEASE_FILE, RUN_FILE, file_stem, name_of_stem
 from nyl.state.model.refs import RunRefKind, StateRefs
 from nyl.state.model.snapshot import Evidence, RunRef
 from nyl.state.storage.reader import DocumentReader, StoredFile
+from nyl.state.storage.run_layout import merge_parts
 
 
 def move_command(remote: RefStore, ref: str, new: str | None, old: str | None) -> str:
@@ -137,7 +138,7 @@ class CoordinationReader:
             return self._run(run, commit)
 
     def _run(self, run: str, commit: str) -> RunRef:
-        files = self._files(commit)
+        files = merge_parts(self._files(commit))
         origin = Origin(commit, RUN_FILE)
         if RUN_FILE not in files:
             raise corrupt(origin, f"the file is missing from {self._refs.run(run)}")
