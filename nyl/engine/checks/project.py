@@ -7,6 +7,7 @@ from nyl.engine.context.content import rooted
 from nyl.engine.model.graph import cycle_of, dependency_order
 from nyl.engine.model.references import collect_cycles
 from nyl.engine.prepare.driver_calls import declared_inputs, expand_units
+from nyl.engine.prepare.path_checks import path_errors, source_errors
 from nyl.engine.prepare.preflight import CheckedUnit, KnownUnits, ReferenceScope, check_units, environment_dependencies
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
@@ -22,7 +23,9 @@ def problems_of(project: Project, folder: str, driver_of: DriverOf) -> tuple[Dia
     """Return all errors in a project. `folder` is its directory in the repository."""
     check = ProjectCheck(project, folder, driver_of)
     environments = [project.environments[name] for name in sorted(project.environments)]
-    return tuple(problem for env in environments for problem in check.problems(env)) + check.cycle()
+    return (
+        tuple(problem for env in environments for problem in check.problems(env)) + check.cycle() + check.promotions()
+    )
 
 
 class ProjectCheck:
@@ -44,6 +47,8 @@ class ProjectCheck:
         _, rendering_problems = self._rendering(environment)
         units = self.units[environment.name] = self._check_units(environment, problems)
         self._check_paths(units.values(), problems)
+        for error in source_errors(self._project, environment):
+            problems.add(error)
         self._needs[environment.name] = _needed(environment, units)
         return (*rendering_problems.diagnostics, *problems.diagnostics)
 
@@ -88,6 +93,10 @@ class ProjectCheck:
         problems = Problems()
         collect_cycles(self.dependencies(), "Environments", problems)
         return problems.diagnostics
+
+    def promotions(self) -> tuple[Diagnostic, ...]:
+        """Return the errors in the PromotionPaths from or to the checked environments."""
+        return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._others))
 
     def dependencies(self) -> Mapping[str, frozenset[str]]:
         """Return the producers of each checked environment, and of the environments that those depend on."""

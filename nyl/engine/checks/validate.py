@@ -38,6 +38,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
     sections = tuple(EnvironmentReport(name, diagnostics=problems[name]) for name in check.order())
     diagnostics = (
         *check.cycle(),
+        *check.promotions(),
         *claim_problems(declared_claimants(project, folder, lambda: inputs.tree, workspace.driver_of), problems.keys()),
         *unreadable_warnings(project, root=workspace.root),
         *workflow_warnings(workspace.root if at is None else workspace.tree_at(at)),

@@ -15,6 +15,7 @@ from nyl.engine.model.references import Edge, UnitGraph, find_references, unit_e
 from nyl.engine.model.results import LeavingReason
 from nyl.engine.prepare.driver_calls import expand_units
 from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs, submodule_warnings
+from nyl.engine.prepare.path_checks import path_errors
 from nyl.engine.prepare.preflight import CheckedUnit, ReferenceScope, Renderings, check_units
 from nyl.engine.prepare.source_commit import Source, snapshot_notice
 from nyl.engine.prepare.uncommitted import uncommitted_notice
@@ -156,6 +157,8 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
         rendered.expansions,
     )
     for problem in _state_branch_errors(workspace, rendered):
+        problems.add(problem)
+    for problem in path_errors(rendered.project, {rendered.name}, {rendered.name: rendered.rendering.units}.get):
         problems.add(problem)
     problems.raise_any()
     sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
