@@ -20,6 +20,9 @@ _SECTIONS = {
         "verify": "Check deployed units for drift.",
         "teardown": "Destroy the resources of deployed units.",
     },
+    "Promote": {
+        "attest": "Record the result of an external test or review.",
+    },
     "Inspect": {
         "status": "Show the status of environments and units.",
         "get": "Show units, outputs, artifacts, runs and other resources.",
@@ -49,8 +52,9 @@ _SECTIONS = {
     },
     "Help": {"help": "Show help for a command.", "version": "Print the version."},
 }
+_PACKAGES = {"Promote": "nyl.cli.promotion"}
 _ENTRIES = {
-    name: Entry(f"nyl.cli.{name.replace('-', '_')}", summary, section=section)
+    name: Entry(f"{_PACKAGES.get(section, 'nyl.cli')}.{name.replace('-', '_')}", summary, section=section)
     for section, commands in _SECTIONS.items()
     for name, summary in commands.items()
 } | {"action": Entry("nyl.cli.action", "Run the GitHub Action.", hidden=True)}

@@ -38,6 +38,7 @@ _ARGUMENTS = {
     "get output": "database/host",
     "get artifact": "database/none",
     "teardown": "--all",
+    "attest": "--name qa --result pass",
     "hold": "--unit database",
     "resume": "--unit database",
     "exec": "--unit database -- version",

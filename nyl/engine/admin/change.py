@@ -99,7 +99,7 @@ def operate_on(workspace: Workspace, store: StateStore, operation: Operation, de
 
         def decide_change(snapshot: StateSnapshot) -> Change:
             transaction.check_cancelled()
-            return decide(snapshot, actor)
+            return _without_outdated_settled(snapshot, decide(snapshot, actor))
 
         def write(change: Change) -> Report:
             transition = transition_of(workspace, operation, change, actor)
@@ -108,6 +108,14 @@ def operate_on(workspace: Workspace, store: StateStore, operation: Operation, de
             return report_of(operation, session.snapshot, change, landed)
 
         return decide_and_write(session, decide_change, write)
+
+
+def _without_outdated_settled(snapshot: StateSnapshot, change: Change) -> Change:
+    """Also remove an outdated `settled`, which clearing a condition would make valid again."""
+    record = change.environment or snapshot.environment_record
+    if change.observed and record is not None and record.settled is not None and snapshot.settled is None:
+        return replace(change, environment=replace(record, settled=None))
+    return change
 
 
 def named_units(environment: str, units: Sequence[str]) -> tuple[str, ...]:

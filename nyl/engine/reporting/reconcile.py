@@ -41,6 +41,7 @@ from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.recorded_kinds import RecordedKinds
+from nyl.engine.rules.settled import needs_write, settle
 from nyl.state.model.changes import Consumption, Landed, Transition
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState
 
@@ -60,6 +61,7 @@ class Conclusion(Struct, frozen=True, dict=True):
     """Whether the run processed deletions only."""
     plan_digest: str | None = None
     """The digest of the file passed to --plan."""
+    local: bool = False
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
@@ -140,9 +142,13 @@ class Conclusion(Struct, frozen=True, dict=True):
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if the run changed nothing."""
-        self._update_current_units()
+        self._update_current_units(self.only)
         self._update_held_units()
         self._discard_unselected_returns()
+        record = self._environment_record(evaluated_at)
+        if record.settled is not None and self.only is not None:
+            # A settled state includes every unit's declarations at its source commit, such as `attestations`.
+            self._update_current_units(None)
         desired, observed = written_documents(self.ledger)
         facts = self.facts
         description = RunDescription(
@@ -158,7 +164,6 @@ class Conclusion(Struct, frozen=True, dict=True):
             headline(facts.operation, facts.environment, self.shown),
             summary(self.shown, self.recovered, self.imported, description.details),
             trailers(description),
-            environment=self._environment_record() if desired or self.ledger.renames else None,
             desired=desired,
             observed=observed,
             artifacts=new_artifacts(
@@ -168,6 +173,9 @@ class Conclusion(Struct, frozen=True, dict=True):
             announces=bool(self.ledger.takeover.breaks),
             consumes=self.consumption,
         )
+        stored, writes = self.ledger.snapshot.environment_record, not transition.empty
+        if desired or self.ledger.renames or needs_write(stored, record, settles=self._settles, writes=writes):
+            transition = replace(transition, environment=record)
         return with_renames(transition, self.ledger)
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
@@ -213,11 +221,11 @@ class Conclusion(Struct, frozen=True, dict=True):
         plan = {"plan": self.plan_digest} if self.plan_digest else {}
         return {**describe_breaks(takeover.breaks), **audit, **moved, **plan, **self.deletions.details}
 
-    def _update_current_units(self) -> None:
+    def _update_current_units(self, only: frozenset[str] | None) -> None:
         """Update current units whose changes do not affect the execution key."""
         for name, resolution in self.resolutions.items():
             recorded = self.ledger.snapshot.desired.get(name)
-            if recorded is None or (self.only is not None and name not in self.only):
+            if recorded is None or (only is not None and name not in only):
                 continue
             untouched = self.ledger.desired.get(name) in (None, mark_active(recorded))
             if resolution.standing is DecisionStatus.CURRENT and untouched:
@@ -257,15 +265,31 @@ class Conclusion(Struct, frozen=True, dict=True):
         kind, resolution = self.prepared.kinds.get(name), self.resolutions.get(name)
         return HeldDeclaration(self.facts.source_commit, kind, resolution.key if resolution else None)
 
-    def _environment_record(self) -> EnvironmentRecord:
+    @property
+    def _settles(self) -> bool:
+        """Whether this run maintains `settled`."""
+        prepared = self.prepared
+        is_wanted = prepared.environment.attestations or prepared.rendered.project.paths_from(prepared.name)
+        return bool(is_wanted) and not self.local and prepared.source.snapshot is None
+
+    def _is_current(self, name: str) -> bool:
+        document = self.ledger.desired_of(name)
+        is_active = document is not None and document.lifecycle is LifecycleState.ACTIVE
+        return is_active and self.resolutions[name].standing is DecisionStatus.CURRENT
+
+    def _environment_record(self, now: Instant) -> EnvironmentRecord:
         before = self.ledger.snapshot.environment_record
-        return EnvironmentRecord(
+        record = EnvironmentRecord(
             self.facts.environment,
             self.facts.source_commit,
             tuple(sorted(self.prepared.units)),
             self.prepared.environment.document,
             before.extra if before else {},
         )
+        if not (self._settles and all(map(self._is_current, record.ownership))):
+            return record
+        observed = {name: document for name in record.ownership if (document := self.ledger.observed_of(name))}
+        return replace(record, settled=settle(record, observed, self.ledger.snapshot.settled, now))
 
     def _details(self) -> dict[str, object]:
         details: dict[str, object] = {"reason": self.facts.reason} if self.facts.reason else {}

@@ -1,0 +1,85 @@
+"""The `nyl attest` command."""
+
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+import click
+
+from nyl.cli.lazy import examples
+from nyl.cli.shared.options import (
+    author_option,
+    optional_environment_option,
+    output_option,
+    report_option,
+    single_option,
+    text_value,
+    wait_lease_option,
+)
+from nyl.cli.shared.permission_options import approver_options
+
+if TYPE_CHECKING:
+    from nyl.cli.shared.output import Target
+    from nyl.core.exits import Exit
+    from nyl.git.config import Identity
+
+
+@click.command(
+    "attest",
+    epilog=examples(
+        "nyl attest -e staging --name qa --result pass --expect-revision HEAD",
+        "nyl attest -e dev --unit web --name review --result fail --reason 'Login is broken'",
+    ),
+)
+@optional_environment_option
+@single_option("--unit", type=text_value, metavar="UNIT", help="Attest this unit.  [default: the whole environment]")
+@single_option("--name", type=text_value, required=True, metavar="NAME", help="A name from `spec.attestations`.")
+@single_option("--result", type=click.Choice(["pass", "fail"]), required=True, help="The result to record.")
+@single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to record with the result.")
+@single_option("--url", type=text_value, default="", metavar="URL", help="Link to the test run or review.")
+@single_option(
+    "--expect-revision",
+    type=text_value,
+    metavar="COMMIT",
+    help="The tested source commit. Exit 2 if it is not deployed.",
+)
+@approver_options
+@wait_lease_option
+@author_option
+@output_option
+@report_option
+def command(
+    *,
+    environment: str,
+    unit: str | None,
+    name: str,
+    result: str,
+    reason: str,
+    url: str,
+    expect_revision: str | None,
+    approved_by: tuple[str, ...],
+    approval_source: str | None,
+    wait_lease: timedelta | None,
+    author: "Identity | None",
+    output: str,
+    targets: "tuple[Target, ...]",
+) -> "Exit":
+    """Record the result of an external test or review for a deployed unit or environment.
+
+    The result counts until the unit, or any of the environment's units, runs again. Exits 0 for both pass and fail.
+    """
+    from nyl.cli.shared.github_run import on_trusted_checkout, reviewer_lookup
+    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.output import Form
+    from nyl.engine.admin.change import Operation
+    from nyl.engine.model.requests import ApprovalChoice
+    from nyl.engine.promotion.attest import AttestRequest, attest
+    from nyl.state.model.attestations import AttestationResult
+
+    operation = Operation("attest", environment, author, wait_lease)
+    attester = ApprovalChoice(by=approved_by, source=approval_source)
+    request = AttestRequest(name, AttestationResult(result), unit, reason, url, expect_revision, attester)
+    return run_leased(
+        on_trusted_checkout(lambda workspace: attest(workspace, operation, request, reviewer_lookup(workspace))),
+        View(Form(output), targets, environment=environment),
+        operation.name,
+    )

@@ -1,0 +1,43 @@
+"""Format an environment's settled states."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from nyl.engine.model.results import AttestationStatus
+from nyl.engine.promotion.state_listing import ListedAttestation, ListedState
+from nyl.report.tables import table
+
+_SHORT = 12
+_SHOWN = 6
+_WORST_FIRST = (AttestationStatus.FAIL, AttestationStatus.PENDING, AttestationStatus.PASS)
+_AGE_UNITS = {"d": 86400, "h": 3600, "m": 60}
+
+
+def states_text(states: Sequence[ListedState]) -> str:
+    """Return one row per state."""
+    if not states:
+        return (
+            "no states (a complete reconcile records one if the environment has attestations or is a path's source)\n"
+        )
+    rows = [
+        (
+            state.desired_commit[:_SHORT] + (" (current)" if state.current else ""),
+            state.source_commit[:_SHORT],
+            _age(state.age_seconds),
+            state.ended_at.iso_seconds() if state.ended_at else "",
+            _attestations(state.attestations),
+        )
+        for state in states
+    ]
+    return table(("STATE", "SOURCE", "AGE", "ENDED", "ATTESTATIONS"), rows)
+
+
+def _age(seconds: int) -> str:
+    return next((f"{seconds // size}{unit}" for unit, size in _AGE_UNITS.items() if seconds >= 2 * size), f"{seconds}s")
+
+
+def _attestations(attestations: Sequence[ListedAttestation]) -> str:
+    ordered = sorted(attestations, key=lambda entry: _WORST_FIRST.index(entry.result))
+    shown = (f"{entry.scope}/{entry.name}={entry.result}" for entry in ordered[:_SHOWN])
+    omitted = Counter(entry.result for entry in ordered[_SHOWN:])
+    return ", ".join((*shown, *(f"+{number} {result}" for result, number in omitted.items())))
