@@ -16,6 +16,7 @@ from nyl.engine.model.results import (
     Result,
     UnitReport,
 )
+from nyl.engine.rules.attestations import attestations_data
 from nyl.report.listings import plain_data
 
 API_VERSION = "report.nyl/v1"
@@ -86,6 +87,7 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
                 "stateChanges": section.state_changes or None,
                 "desired": section.desired,
                 "observed": section.observed,
+                "attestations": attestations_data(section.attestations) or None,
             }
         ),
         "unitOrder": [unit.unit for unit in section.units],
@@ -124,6 +126,7 @@ def _unit(unit: UnitReport) -> Document:
             "receipt": unit.receipt,
             "receiptNylVersion": unit.nyl_version,
             "health": unit.health,
+            "attestations": attestations_data(unit.attestations) or None,
             "changeDigest": unit.change_digest,
             "changes": unit.changes,
             "resources": _resources(unit),

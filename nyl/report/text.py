@@ -1,7 +1,7 @@
 """Format reports as human-readable text."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from nyl.core.codes import Code
@@ -9,6 +9,7 @@ from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
 from nyl.core.wording import counted
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
+from nyl.report.attestations import attestations_overview, attestations_text
 from nyl.report.changes import change_text
 from nyl.report.explanations import explanation_text
 from nyl.report.leaving import leaving_text
@@ -45,12 +46,20 @@ def report_chunks(report: Report) -> Iterator[str]:
 def overview_text(report: Report) -> str:
     """Return one row per environment, with its worst unit state, unit counts and source."""
     rows = [
-        (section.environment, _worst_state(section), _counts(section), section.source or "")
+        (
+            section.environment,
+            _worst_state(section),
+            _counts(section),
+            section.source or "",
+            attestations_overview(section),
+        )
         for section in report.environments
     ]
     if not rows:
         return "no environments\n" if _succeeded(report) else ""
-    return table(("ENVIRONMENT", "STATE", "UNITS", "SOURCE"), rows)
+    headings = ("ENVIRONMENT", "STATE", "UNITS", "SOURCE", "ATTESTATIONS")
+    end = None if any(row[-1] for row in rows) else -1
+    return table(headings[:end], [row[:end] for row in rows])
 
 
 def _sections(report: Report) -> Iterator[str]:
@@ -65,6 +74,7 @@ def _sections(report: Report) -> Iterator[str]:
 
 def _paragraphs(section: EnvironmentReport, kind: ReportKind, *, several: bool) -> Iterator[str]:
     yield from (leaving_text(section.environment, section.leaving), _units(section, kind), _commits(section, kind))
+    yield _fields({"attestations": one_line(attestations_text(section.attestations))})
     prefix = f"{section.environment}/" if several else ""
     for unit in section.units:
         yield explanation_text(unit)
@@ -74,20 +84,21 @@ def _paragraphs(section: EnvironmentReport, kind: ReportKind, *, several: bool) 
 def _units(section: EnvironmentReport, kind: ReportKind) -> str:
     if not section.units:
         return "no units\n" if _was_read(section) else ""
-    heading = _VERDICT_HEADING[kind]
+    columns: dict[str, Callable[[UnitReport], str | None]] = {
+        "UNIT": lambda unit: unit.unit,
+        "KIND": lambda unit: unit.kind,
+        _VERDICT_HEADING[kind]: lambda unit: unit.verdict.value,
+    }
     if kind is ReportKind.STATUS:
-        rows = [
-            (unit.unit, unit.kind, unit.verdict.value, unit.receipt or "", unit.run or "", _detail(unit, kind))
-            for unit in section.units
-        ]
-        headings = ("UNIT", "KIND", heading, "RECEIPT", "LAST RUN", "DETAIL")
-        if not any(row[-1] for row in rows):  # without it, most tables fit a terminal of 80 columns
-            return table(headings[:-1], [row[:-1] for row in rows])
-        return table(headings, rows)
-    return table(
-        ("UNIT", "KIND", heading, "DETAIL"),
-        [(unit.unit, unit.kind, unit.verdict.value, _detail(unit, kind)) for unit in section.units],
-    )
+        columns |= {"RECEIPT": lambda unit: unit.receipt, "LAST RUN": lambda unit: unit.run}
+    if any(unit.health for unit in section.units):
+        columns["HEALTH"] = lambda unit: unit.health
+    if any(unit.attestations for unit in section.units):
+        columns["ATTESTATIONS"] = lambda unit: attestations_text(unit.attestations)
+    # Without details, most status tables fit a terminal of 80 columns.
+    if kind is not ReportKind.STATUS or any(_detail(unit, kind) for unit in section.units):
+        columns["DETAIL"] = lambda unit: _detail(unit, kind)
+    return table(tuple(columns), [[cell(unit) or "" for cell in columns.values()] for unit in section.units])
 
 
 def _detail(unit: UnitReport, kind: ReportKind) -> str:

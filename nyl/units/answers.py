@@ -5,9 +5,13 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from nyl.core.canonical import is_digest
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.masking import Masker
 from nyl.core.strict_json import is_deeper
 from nyl.core.structs import replace
+from nyl.core.wording import did_you_mean
+from nyl.state.model.attestations import AttestationResult, declared_names
 from nyl.units.context import UnitContext
 from nyl.units.driver import Driver, RecoveryPolicy, ResolvedUnit
 from nyl.units.outcomes import (
@@ -32,7 +36,7 @@ from nyl.units.outcomes import (
     VerifyOutcome,
     Waiting,
 )
-from nyl.units.outputs import DEEPEST, CheckedOutputs, OutputsInvalid, check_outputs
+from nyl.units.outputs import DEEPEST, CheckedOutputs, MalformedAttestations, OutputsInvalid, check_outputs
 
 _Outcome = TypeVar("_Outcome")
 
@@ -121,7 +125,11 @@ def judge_verification(unit: ResolvedUnit, context: UnitContext, answer: object)
         raise _unexpected_type(unit, answer)
     if not isinstance(answer.health, str | None):
         raise NoAnswer(f"the {unit.kind} driver returned a health status that is not a string: {answer.health!r}")
-    attestations = _check_data(unit, context, "attestations", answer.attestations)
+    if declared_names(unit.spec):
+        attestations = _check_attestations(unit, context, answer.attestations)
+    else:  # Any data is kept as an observation. Warn only about entries that were meant as results.
+        attestations = _check_data(unit, context, "attestations", answer.attestations)
+        _check_attestations(unit, context, {name: value for name, value in attestations.items() if _is_result(value)})
     return replace(answer, drifted=bool(answer.drifted), attestations=attestations)
 
 
@@ -188,7 +196,44 @@ def _check_success(unit: ResolvedUnit, context: UnitContext, answer: Succeeded) 
             f"Output {name!r} is not declared and was ignored.",
             f"declare {name!r} in `spec.outputs`, or stop writing it",
         )
-    return Succeeded(checked.stored, plain.artifacts, plain.versions)
+    attestations = _check_attestations(unit, context, answer.attestations)
+    for name, result in attestations.items():
+        if result == AttestationResult.FAIL:
+            fix = "fix the cause and deploy again; units and promotions that need a pass are blocked until then"
+            _warn(context, Code.ATTESTATION_FAILED, f"Attestation {name} of unit {unit.name} failed.", fix)
+    return Succeeded(checked.stored, plain.artifacts, plain.versions, attestations)
+
+
+def _check_attestations(unit: ResolvedUnit, context: UnitContext, reported: object) -> dict[str, Any]:
+    """Return the results that the driver may report, and warn about the others."""
+    if isinstance(reported, MalformedAttestations) or not isinstance(reported, Mapping):
+        reason = reported.reason if isinstance(reported, MalformedAttestations) else "they are not a mapping"
+        message = f"The attestations of unit {unit.name} were ignored because {reason}."
+        _warn(context, Code.ATTESTATION_IGNORED, message, 'report one JSON object, such as {"smoke": "pass"}')
+        return {}
+    accepted, allowed = {}, declared_names(unit.spec, external=False)
+    for name, result in reported.items():
+        if name in allowed and _is_result(result):
+            accepted[str(name)] = AttestationResult(result).value
+            continue
+        if name in allowed:
+            problem, fix = "its result is invalid", 'report "pass" or "fail"'
+        elif name in declared_names(unit.spec):
+            problem, fix = "it is external", "record it with `nyl attest`, or remove `from: external`"
+        else:
+            problem, fix = "it is not declared", did_you_mean(str(name), allowed, "add it to `spec.attestations`")
+        label = f"{name} ({result})" if _is_result(result) else name
+        message = f"Attestation {label} of unit {unit.name} was ignored because {problem}."
+        _warn(context, Code.ATTESTATION_IGNORED, message, fix)
+    return accepted
+
+
+def _warn(context: UnitContext, code: Code, message: str, fix: str) -> None:
+    context.warnings.append(Diagnostic(code, context.masker.mask(message), fix, Severity.WARNING))
+
+
+def _is_result(value: object) -> bool:
+    return isinstance(value, str) and value in tuple(AttestationResult)
 
 
 def _reject_secrets(context: UnitContext, checked: CheckedOutputs, artifacts: Mapping[str, Any]) -> None:

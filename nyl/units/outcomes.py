@@ -27,6 +27,8 @@ class Succeeded:
     outputs: Mapping[str, Any] = field(default_factory=dict)
     artifacts: Mapping[str, Any] = field(default_factory=dict)
     versions: Mapping[str, str] = field(default_factory=dict)
+    attestations: Mapping[str, Any] = field(default_factory=dict)
+    """`pass` or `fail` for names in `spec.attestations`. A `fail` does not fail the execution."""
 
 
 @dataclass(frozen=True)
@@ -144,6 +146,7 @@ class Verified:
     health: str | None = None
     """A status such as `healthy` or `degraded`, if the driver reports one."""
     attestations: Mapping[str, Any] = field(default_factory=dict)
+    """`pass` or `fail` for names in `spec.attestations`. Omitted names keep their results."""
 
 
 VerifyOutcome = Verified | Failed

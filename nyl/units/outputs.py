@@ -1,4 +1,4 @@
-"""Read a unit's outputs file and check the outputs against their declarations."""
+"""Read a unit's outputs and attestations files, and check the outputs against their declarations."""
 
 import json
 import os
@@ -22,13 +22,13 @@ class OutputsInvalid(Exception):
     """The outputs are invalid. The message is a clause for use inside another message."""
 
 
-def read_outputs(path: Path) -> dict[str, Any] | None:
+def read_outputs(path: Path, label: str = "its outputs file") -> dict[str, Any] | None:
     """Read an outputs file, or return None if it does not exist. Raises OutputsInvalid.
 
     It must be a regular file (not a symlink) with at most 1 MiB of UTF-8: one JSON object without duplicate keys or
-    non-finite numbers, nested at most DEEPEST levels.
+    non-finite numbers, nested at most DEEPEST levels. `label` names the file in errors.
     """
-    data = _read(path)
+    data = _read(path, label)
     if data is None:
         return None
     try:
@@ -37,36 +37,51 @@ def read_outputs(path: Path) -> dict[str, Any] | None:
         )
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeError:
-        raise OutputsInvalid("its outputs file is not valid UTF-8") from None
+        raise OutputsInvalid(f"{label} is not valid UTF-8") from None
     except RecursionError:
-        raise OutputsInvalid("its outputs file is nested too deeply") from None
+        raise OutputsInvalid(f"{label} is nested too deeply") from None
     except ValueError as error:
-        raise OutputsInvalid(f"its outputs file is not valid JSON: {_position(error)}") from None
+        raise OutputsInvalid(f"{label} is not valid JSON: {_position(error)}") from None
     if is_deeper(value, DEEPEST):
-        raise OutputsInvalid("its outputs file is nested too deeply")
+        raise OutputsInvalid(f"{label} is nested too deeply")
     if not isinstance(value, dict):
-        raise OutputsInvalid(f"its outputs file must contain a JSON object, not {_type_name(value)}")
+        raise OutputsInvalid(f"{label} must contain a JSON object, not {_type_name(value)}")
     return value
 
 
-def _read(path: Path) -> bytes | None:
+class MalformedAttestations(dict[str, Any]):
+    """The empty results of an unreadable attestations file, with the reason to warn about."""
+
+    def __init__(self, reason: str) -> None:
+        self.reason = reason
+
+
+def read_attestations(path: Path | None) -> Mapping[str, Any]:
+    """Read an attestations file, if there is one. Unlike invalid outputs, a malformed file is not an error."""
+    try:
+        return (path and read_outputs(path, "the file at NYL_ATTESTATIONS")) or {}
+    except OutputsInvalid as problem:
+        return MalformedAttestations(str(problem))
+
+
+def _read(path: Path, label: str) -> bytes | None:
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     except FileNotFoundError:
         return None
     except OSError as error:
         kind = "is a symlink" if path.is_symlink() else f"cannot be read: {error.strerror}"
-        raise OutputsInvalid(f"its outputs file {kind}") from None
+        raise OutputsInvalid(f"{label} {kind}") from None
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-            raise OutputsInvalid("its outputs file is not a regular file")
+            raise OutputsInvalid(f"{label} is not a regular file")
         data = b""
         while len(data) <= _MAX_BYTES and (chunk := os.read(descriptor, _MAX_BYTES + 1 - len(data))):
             data += chunk
     finally:
         os.close(descriptor)
     if len(data) > _MAX_BYTES:
-        raise OutputsInvalid("its outputs file is larger than 1 MiB")
+        raise OutputsInvalid(f"{label} is larger than 1 MiB")
     return data
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 @local_option
 @stored_output_option
 def command(unit: str, environment: str, part: str | None, revision: str | None, output: str) -> "Exit":
-    """Print the state documents of UNIT."""
+    """Print the state documents, attestations and health of UNIT."""
     from nyl.cli.shared.printing import print_documents
     from nyl.engine.commands.values import unit_documents
 

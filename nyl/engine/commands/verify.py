@@ -12,7 +12,7 @@ from nyl.engine.context.states import runner_name, stored_artifact
 from nyl.engine.context.workspace import Workspace, commit_identity
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.requests import SourceChoice, VerifyRequest
-from nyl.engine.model.results import EnvironmentReport, Finding, Report, ReportKind, UnitReport
+from nyl.engine.model.results import AttestationReport, EnvironmentReport, Finding, Report, ReportKind, UnitReport
 from nyl.engine.prepare.driver_calls import recovery_policy
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
@@ -20,6 +20,7 @@ from nyl.engine.reporting.commit_message import RunDescription, trailers
 from nyl.engine.reporting.verify import (
     DriftedUnit,
     ReceiptVerification,
+    changed_attestations,
     changed_observations,
     discard_outdated_results,
     to_observations,
@@ -29,7 +30,9 @@ from nyl.engine.reporting.verify import (
     verify_summary,
     why_unverified,
 )
+from nyl.engine.reporting.warnings import failed_attestations
 from nyl.engine.resolve.dead_runs import imported_state
+from nyl.engine.rules.attestations import environment_attestations, unit_attestations
 from nyl.engine.rules.repairs import effective_policy, repair_of
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.project.resources import DriftRepair
@@ -49,6 +52,14 @@ class _Results(Struct, frozen=True):
     checks: tuple[ReceiptVerification, ...]
     read: Mapping[str, RecordedUnit]
     warnings: tuple[Diagnostic, ...]
+    attestations: tuple[AttestationReport, ...] = ()
+    """The environment's attestations."""
+
+    def with_attestations(self, snapshot: StateSnapshot) -> "_Results":
+        """Add the attestations as they are once the checks are recorded in `snapshot`."""
+        after = replace(snapshot, attestations={**snapshot.attestations, **changed_attestations(self.checks, snapshot)})
+        units = tuple(replace(row, attestations=unit_attestations(after, row.unit)) for row in self.units)
+        return replace(self, units=units, attestations=environment_attestations(after))
 
 
 def verify(workspace: Workspace, request: VerifyRequest) -> Report:
@@ -93,7 +104,7 @@ class _Verification:
         No check runs while a dead run is unimported, because its finding could not be recorded.
         """
         snapshot = imported_state(self._store, self._workspace.clock.now(), lambda: self._transaction.take(None))
-        results = self._check_units(snapshot)
+        results = self._check_units(snapshot).with_attestations(snapshot)
         if self._workspace.cancelled():
             raise _cancelled(self._name)
         write_errors: tuple[Diagnostic, ...] = ()
@@ -112,6 +123,7 @@ class _Verification:
             observed=landed.observed or snapshot.observed_commit,
             written=frozenset({"observed"} if landed.observed else ()),
             diagnostics=(*results.warnings, *self._diagnostics(results, snapshot), *write_errors),
+            attestations=results.attestations,
         )
 
     def _check_units(self, snapshot: StateSnapshot) -> _Results:
@@ -160,7 +172,7 @@ class _Verification:
         return ReceiptFacts(receipt.outputs, artifacts, observed.unit.uid)
 
     def _has_new_findings(self, results: _Results, snapshot: StateSnapshot) -> bool:
-        return any(
+        return bool(changed_attestations(results.checks, snapshot)) or any(
             changed_observations(to_observations(check, self._run), snapshot.observations.get(check.unit, {}))
             for check in results.checks
         )
@@ -170,7 +182,7 @@ class _Verification:
 
         def decide(snapshot: StateSnapshot) -> _Results:
             units, checks = discard_outdated_results(results.units, results.checks, snapshot)
-            return replace(results, units=units, checks=checks)
+            return replace(results, units=units, checks=checks).with_attestations(snapshot)
 
         with self._transaction.lease("writing the findings") as session:
             return decide_and_write(
@@ -196,6 +208,7 @@ class _Verification:
             verify_summary(results.units),
             trailers(description),
             observations={unit: dict(observations) for unit, observations in new.items() if observations},
+            attestations=changed_attestations(results.checks, session.snapshot),
         )
 
     def _diagnostics(self, results: _Results, snapshot: StateSnapshot) -> tuple[Diagnostic, ...]:
@@ -207,7 +220,8 @@ class _Verification:
                 diagnostics.append(verify_drift_warning(self._drifted(results.read[row.unit], observed, row.detail)))
             elif row.verdict is Finding.ERROR and row.unit in checked:
                 diagnostics.append(verify_failed(self._name, row.unit, row.detail))
-        return tuple(diagnostics)
+        verified = {(check.unit, name) for check in results.checks for name in check.attestations}
+        return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, verified))
 
     def _drifted(self, recorded: RecordedUnit, observed: ObservedUnit | None, detail: str) -> DriftedUnit:
         document = recorded.document

@@ -215,7 +215,9 @@ class Teardowns:
             self.record.note_end(name, checkpoint)
             self.ledger.remove(name)
             return checkpoint
-        return Checkpoint(checkpoint.observed, before.artifacts if before else {}, checkpoint.effects, checkpoint.work)
+        return (
+            replace(checkpoint, artifacts=before.artifacts, attestations=before.attestations) if before else checkpoint
+        )
 
     def renew(self, names: Iterable[str]) -> None:
         """Do nothing, because `ready` always decides again."""

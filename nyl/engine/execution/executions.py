@@ -116,7 +116,7 @@ class Executions(Struct, frozen=True):
         return result
 
     def _result(self, ended: Ended) -> Checkpoint:
-        """Return a new receipt, or a condition with the previous receipt and its artifacts."""
+        """Return a new receipt, or a condition with the previous receipt, artifacts and attestations."""
         unit, document, outcome = ended.started.unit, ended.started.document, ended.outcome
         if isinstance(outcome, Succeeded):
             approval = approval_of(self.facts, ended.started.decision)
@@ -125,7 +125,7 @@ class Executions(Struct, frozen=True):
         before = self.ledger.results.get(unit.name)
         recorded = self.ledger.observed_of(unit.name)
         condition = condition_checkpoint(self.facts, document, outcome, recorded, ended.ended_at)
-        return replace(condition, artifacts=before.artifacts) if before else condition
+        return replace(condition, artifacts=before.artifacts, attestations=before.attestations) if before else condition
 
     def renew(self, names: Iterable[str]) -> None:
         """Resolve the units and their dependents again."""

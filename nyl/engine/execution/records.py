@@ -13,9 +13,11 @@ from nyl.engine.approval.approvers import Approver
 from nyl.engine.execution.agenda import Ended
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.resolve.resolver import Resolution
+from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.repairs import repair_of
 from nyl.git.worktree.snapshots import is_snapshot_ref
+from nyl.state.model.attestations import Subject
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Condition,
@@ -122,7 +124,9 @@ def receipt_checkpoint(
         artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
         approval=approval,
     )
-    return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts)
+    subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
+    attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
+    return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)
 
 
 def condition_checkpoint(

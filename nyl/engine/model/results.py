@@ -129,6 +129,8 @@ class AttestationReport(Struct, frozen=True):
     source: str = ""
     reason: str = ""
     url: str = ""
+    external: bool = False
+    """Whether `nyl attest` records it instead of a driver."""
 
 
 class UnitReport(Struct, frozen=True):

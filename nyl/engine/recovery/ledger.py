@@ -8,8 +8,10 @@ from nyl.core.structs import replace
 from nyl.engine.recovery.inheritance import runs_needed
 from nyl.engine.recovery.renames import LookAlike
 from nyl.engine.recovery.takeover import Takeover
+from nyl.engine.rules.attestations import after_checkpoint
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import after_removal
+from nyl.state.model.attestations import Attestation, receipt_subject, results_for
 from nyl.state.model.changes import Consumption, Transition
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, Hold, LifecycleState, ObservedUnit, Provenance
@@ -93,6 +95,13 @@ class Ledger:
         if checkpoint is not None and not checkpoint.removed:
             return checkpoint.observed
         return None if unit in self.dropped else self.snapshot.observed.get(unit)
+
+    def attestations_of(self, unit: str) -> Mapping[str, Attestation]:
+        """Return the attestation results of the unit's latest receipt."""
+        document = self.snapshot.attestations.get(unit)
+        if unit in self.results:
+            document = after_checkpoint(document, self.results[unit])
+        return results_for(document, receipt_subject(self.observed_of(unit))) if document else {}
 
     def is_held(self, unit: str) -> bool:
         """Return whether a hold, recorded or sent to this run, freezes the unit."""
@@ -201,6 +210,7 @@ def with_renames(transition: Transition, ledger: Ledger) -> Transition:
         observed=changed_documents(stored.observed, {**renamed.observed, **transition.observed}),
         artifacts={**transition.artifacts, **{unit: ledger.facts_of(unit).artifacts for unit in moved}},
         observations={**transition.observations, **observations},
+        attestations=changed_documents(stored.attestations, {**renamed.attestations, **transition.attestations}),
     )
 
 

@@ -20,6 +20,7 @@ from nyl.engine.reporting.commit_message import RunDescription, headline, summar
 from nyl.engine.reporting.verdicts import why_not_started
 from nyl.engine.reporting.warnings import condition_warnings
 from nyl.engine.resolve.rollback import imported_record
+from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.holds import DeclaredKinds
 from nyl.engine.rules.lifecycle import Kind
 from nyl.state.model.changes import Consumption, Landed, Transition
@@ -87,6 +88,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             desired=desired,
             observed=observed,
             artifacts=new_artifacts(kept),
+            attestations=checkpoint_changes(ledger.snapshot, kept),
             announces=bool(ledger.takeover.breaks),
             consumes=self.consumption,
         )

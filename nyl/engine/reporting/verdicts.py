@@ -1,6 +1,6 @@
 """Report the units of the ownership set for reconcile, plan and status."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -12,8 +12,11 @@ from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.ledger import Ledger
+from nyl.engine.resolve.producers import Unavailable
 from nyl.engine.resolve.resolver import Resolution
+from nyl.engine.rules.attestations import declared_reports
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain
+from nyl.engine.rules.drift import health_of
 from nyl.engine.rules.holds import HeldDeclaration, apply_hold, held_detail, with_pending
 from nyl.engine.rules.repairs import describe_repair, effective_policy, repair_of
 from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
@@ -189,6 +192,8 @@ def status_verdict(
         category=condition.category if condition else None,
         retryable=condition.retryable if condition else None,
         receipt="none" if receipt is None else "current" if current else "outdated",
+        health=health_of(observed, ledger.snapshot),
+        attestations=declared_reports(unit.rendered.spec, ledger.attestations_of(unit.name)),
         run=running.get(unit.name) or _last_run(observed),
         nyl_version=_other_version(observed),
         unsafe=resolution.decision.unsafe,
@@ -243,13 +248,21 @@ def _other_version(observed: ObservedUnit | None) -> str | None:
 def resolution_errors(
     environment: str, resolutions: Mapping[str, Resolution], only: frozenset[str] | None
 ) -> tuple[Diagnostic, ...]:
-    """Return the resolution errors, limited to the units in `only` if given."""
+    """Return the resolution errors and attestation warnings, limited to the units in `only` if given."""
     return tuple(
         diagnostic
         for name, resolution in resolutions.items()
-        if resolution.error is not None and (only is None or name in only)
-        for diagnostic in resolution.error.about(environment=environment).diagnostics
+        if only is None or name in only
+        for diagnostic in _diagnostics(environment, resolution)
     )
+
+
+def _diagnostics(environment: str, resolution: Resolution) -> Iterator[Diagnostic]:
+    if resolution.error is not None:
+        yield from resolution.error.about(environment=environment).diagnostics
+    for producer in resolution.producers.values():
+        if isinstance(producer, Unavailable):
+            yield from producer.warnings
 
 
 def describe_pending_work(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> str:

@@ -14,10 +14,12 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.wording import with_article
 from nyl.engine.model.results import Finding, UnitReport
+from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.authorization import approve_option
 from nyl.engine.rules.drift import CLEAN, DRIFTED, reapply_options
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
+from nyl.state.model.attestations import Attestations, Subject, declared_names
 from nyl.state.model.documents import DesiredUnit, LifecycleState, Observation, ObservationType, ObservedUnit, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
@@ -37,6 +39,12 @@ class ReceiptVerification(Struct, frozen=True):
     def unit(self) -> str:
         """The unit's name."""
         return self.document.unit.name
+
+    @property
+    def attestations(self) -> Mapping[str, str]:
+        """The results that the driver reported for declared attestations."""
+        reported = self.outcome.attestations if isinstance(self.outcome, Verified) else {}
+        return {name: reported[name] for name in declared_names(self.document.spec) if name in reported}
 
     @property
     def report(self) -> UnitReport:
@@ -85,7 +93,7 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
     found = {ObservationType.DRIFT: observation(ObservationType.DRIFT, status, outcome.detail, {})}
     if outcome.health is not None:
         found[ObservationType.HEALTH] = observation(ObservationType.HEALTH, outcome.health, "", {})
-    if outcome.attestations:
+    if outcome.attestations and not declared_names(look.document.spec):
         found[ObservationType.ATTESTATIONS] = observation(
             ObservationType.ATTESTATIONS, "reported", "", dict(outcome.attestations)
         )
@@ -94,9 +102,24 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
 
 def changed_observations(
     found: Mapping[ObservationType, Observation], known: Mapping[ObservationType, Observation]
-) -> dict[ObservationType, Observation]:
-    """Return the observations that differ from the recorded ones, ignoring run and time."""
-    return {kind: new for kind, new in found.items() if kind not in known or _content(known[kind]) != _content(new)}
+) -> dict[ObservationType, Observation | None]:
+    """Return the observations that differ from the recorded ones, ignoring run and time.
+
+    None deletes one that is no longer reported. A failed verification finds none and deletes none.
+    """
+    changed = {kind: new for kind, new in found.items() if kind not in known or _content(known[kind]) != _content(new)}
+    return {**dict.fromkeys(known.keys() - found.keys()), **changed} if found else {}
+
+
+def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateSnapshot) -> dict[str, Attestations]:
+    """Return the attestations of the units that reported a new result."""
+    changed = {}
+    for check in checks:
+        subject = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
+        results = driver_results(check.attestations, check.at)
+        if merged := merge_results(snapshot.attestations.get(check.unit), subject, results):
+            changed[check.unit] = merged
+    return changed
 
 
 def _content(observation: Observation) -> tuple[object, ...]:
@@ -152,6 +175,11 @@ def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
             report.unit: {"finding": str(report.verdict)}
             | ({"detail": report.detail} if report.detail else {})
             | ({"health": report.health} if report.health else {})
+            | (
+                {"attestations": {entry.name: entry.status.value for entry in report.attestations}}
+                if report.attestations
+                else {}
+            )
             for report in sorted(units, key=lambda report: report.unit)
             if report.verdict is not Finding.UNVERIFIED
         }

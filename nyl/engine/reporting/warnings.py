@@ -1,11 +1,11 @@
 """Warnings about units that need attention."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.approval.binding import approval_warnings
-from nyl.engine.model.results import Result, UnitReport
+from nyl.engine.model.results import AttestationReport, AttestationStatus, Result, UnitReport
 from nyl.engine.reporting.verdicts import held_warning
 from nyl.engine.rules.authorization import approve_option
 from nyl.engine.rules.drift import drift_warnings
@@ -32,6 +32,31 @@ def condition_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[D
         if warning is not None
     )
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
+
+
+def failed_attestations(
+    environment: str,
+    attestations: Iterable[AttestationReport],
+    units: Iterable[UnitReport],
+    verified: Collection[tuple[str, str]] = (),
+) -> Iterator[Diagnostic]:
+    """Yield a warning for each failed attestation, or an error if its unit and name were `verified` just now."""
+    for unit, reports in ((None, attestations), *((row.unit, row.attestations) for row in units)):
+        for report in reports:
+            if report.status is not AttestationStatus.FAIL:
+                continue
+            subject = f"unit {unit}" if unit else f"environment {environment}"
+            option = f" --unit {unit}" if unit else ""
+            attest = f"nyl attest -e {environment}{option} --name {report.name} --result pass"
+            command = attest if report.external else f"nyl verify -e {environment}"
+            yield Diagnostic(
+                Code.ATTESTATION_FAILED,
+                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
+                f"deploy a corrected version, or fix the cause and run `{command}`",
+                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
+                environment,
+                unit,
+            )
 
 
 def _uncertain_warning(environment: str, unit: UnitReport) -> Diagnostic | None:

@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
 from nyl.engine.context.states import States, stored_artifact
 from nyl.engine.model.references import Reference
@@ -18,6 +18,7 @@ from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.state.model.attestations import Attestation, Attestations, declared_names, receipt_subject, results_for
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
@@ -32,6 +33,9 @@ class ProducerReceipt(Struct, frozen=True):
     receipt: Receipt
     provenance: Provenance
     artifact: ArtifactReader
+    attestations: Mapping[str, Attestation] = {}
+    declared: tuple[str, ...] = ()
+    """The attestations that the stored unit declares, if it belongs to another environment."""
 
     def value(self, reference: Reference) -> Any:
         """Return a reference's value. Raises NYL-VALUE-UNRESOLVED if the receipt does not contain it."""
@@ -61,6 +65,8 @@ class Unavailable(Struct, frozen=True):
     """The reason that a producer's outputs cannot be read."""
 
     reason: str
+    warnings: tuple[Diagnostic, ...] = ()
+    """One per required attestation that has not passed."""
 
 
 def recorded_producer_receipt(
@@ -69,6 +75,7 @@ def recorded_producer_receipt(
     observed: ObservedUnit | None,
     observed_commit: str,
     artifact: ArtifactReader,
+    attestations: Attestations | None = None,
 ) -> ProducerReceipt | Unavailable:
     """Return a unit's readable receipt, based only on its environment's recorded state.
 
@@ -92,7 +99,8 @@ def recorded_producer_receipt(
         environment=address.environment,
         observed_commit=observed_commit,
     )
-    return ProducerReceipt(receipt, provenance, artifact)
+    results = results_for(attestations, receipt_subject(observed))
+    return ProducerReceipt(receipt, provenance, artifact, results, declared_names(desired.spec))
 
 
 _Obstacles = Mapping[str, str]
@@ -143,6 +151,7 @@ class ForeignProducers:
             snapshot.observed.get(stored),
             snapshot.observed_commit,
             lambda _, artifact: stored_artifact(store)(snapshot, stored, artifact),
+            snapshot.attestations.get(stored),
         )
 
     def _stored_name(self, state: StateSnapshot, unit: str) -> str:

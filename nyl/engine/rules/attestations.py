@@ -1,51 +1,66 @@
 """Derive the status of declared attestations, and merge new results into stored ones."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
+from nyl.core.clock import Instant
 from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.project import resources
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
+    AttestationResult,
     Attestations,
     Subject,
     declared_names,
     receipt_subject,
     results_for,
 )
-from nyl.state.model.documents import EnvironmentRecord
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import Data, EnvironmentRecord
 from nyl.state.model.snapshot import StateSnapshot
 
 
 def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
     """Return the attestations that the stored Environment declares."""
-    return tuple(record.document.get("spec", {}).get("attestations") or ()) if record else ()
+    return resources.environment_attestations(record.document) if record else ()
 
 
-def attestation_reports(names: Iterable[str], results: Mapping[str, Attestation]) -> tuple[AttestationReport, ...]:
+def attestation_reports(
+    names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str] = ()
+) -> tuple[AttestationReport, ...]:
     """Return the status of each name. `results` are those of the current subject."""
-    return tuple(_report(name, results.get(name)) for name in names)
+    return tuple(_report(name, results.get(name), external=name in external) for name in names)
 
 
-def _report(name: str, recorded: Attestation | None) -> AttestationReport:
+def _report(name: str, recorded: Attestation | None, *, external: bool) -> AttestationReport:
     if recorded is None:
-        return AttestationReport(name, AttestationStatus.PENDING)
+        return AttestationReport(name, AttestationStatus.PENDING, external=external)
     status = AttestationStatus(recorded.result)
-    return AttestationReport(name, status, recorded.at, recorded.source, recorded.reason, recorded.url)
+    return AttestationReport(name, status, recorded.at, recorded.source, recorded.reason, recorded.url, external)
+
+
+def declared_reports(spec: Data, results: Mapping[str, Attestation]) -> tuple[AttestationReport, ...]:
+    """Return the status of the attestations that a unit's spec declares."""
+    names = declared_names(spec)
+    return attestation_reports(names, results, declared_names(spec, external=True)) if names else ()
 
 
 def unit_attestations(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
     """Return the status of the attestations that a stored unit declares."""
     desired = snapshot.desired.get(unit)
     results = results_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
-    return attestation_reports(declared_names(desired.spec) if desired else (), results)
+    return declared_reports(desired.spec, results) if desired else ()
 
 
-def environment_attestations(snapshot: StateSnapshot) -> tuple[AttestationReport, ...]:
-    """Return the status of the stored Environment's attestations. All are pending while it is not settled."""
-    names = environment_names(snapshot.environment_record)
+def environment_attestations(
+    snapshot: StateSnapshot, names: tuple[str, ...] | None = None
+) -> tuple[AttestationReport, ...]:
+    """Return the status of `names`, by default the stored Environment's. All are pending while it is not settled."""
+    if names is None:
+        names = environment_names(snapshot.environment_record)
     settled = snapshot.settled if names else None
     subject = Subject(receipts=settled.receipts) if settled else None
-    return attestation_reports(names, results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject))
+    return attestation_reports(names, results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject), names)
 
 
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
@@ -58,3 +73,41 @@ def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[st
     if not changed:
         return None
     return Attestations(subject, dict(sorted({**known, **changed}.items())), stored.extra if stored and known else {})
+
+
+def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attestation]:
+    """Convert the validated results of a driver to their stored form."""
+    return {name: Attestation(AttestationResult(result), at, "driver") for name, result in reported.items()}
+
+
+def after_checkpoint(stored: Attestations | None, checkpoint: Checkpoint) -> Attestations | None:
+    """Return the attestations of a checkpoint's receipt. Stored ones take precedence, because they are newer."""
+    subject = receipt_subject(checkpoint.observed)
+    return next((document for document in (stored, checkpoint.attestations) if results_for(document, subject)), None)
+
+
+def checkpoint_changes(
+    snapshot: StateSnapshot, checkpoints: Mapping[str, Checkpoint]
+) -> dict[str, Attestations | None]:
+    """Return the attestations to write with the checkpoints, by unit. None deletes those of a replaced receipt."""
+    stored = snapshot.attestations
+    after = {
+        unit: after_checkpoint(stored.get(unit), result) for unit, result in checkpoints.items() if not result.removed
+    }
+    return {unit: document for unit, document in after.items() if document != stored.get(unit)}
+
+
+def attestations_data(reports: Iterable[AttestationReport]) -> dict[str, dict[str, str]]:
+    """Return attestations by name in their stored form, with `result: pending` for those without a result."""
+    data = {}
+    for report in reports:
+        at = report.at.iso() if report.at else ""
+        fields = {
+            "result": report.status.value,
+            "at": at,
+            "source": report.source,
+            "reason": report.reason,
+            "url": report.url,
+        }
+        data[report.name] = {key: value for key, value in fields.items() if value}
+    return data

@@ -1,4 +1,4 @@
-"""Interpret the drift observations that `nyl verify` records. See "Repairing drift" in the Recovery reference."""
+"""Interpret the observations that `nyl verify` records. See "Repairing drift" in the Recovery reference."""
 
 from collections.abc import Iterable, Mapping
 
@@ -15,7 +15,19 @@ CLEAN = "clean"
 
 
 def drift_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None:
-    """Describe a unit's drift, or return None if none was observed.
+    """Describe a unit's drift, or return None if none was observed."""
+    observation = _observation(ObservationType.DRIFT, latest, snapshot)
+    return (observation.detail or DRIFTED) if observation and observation.status == DRIFTED else None
+
+
+def health_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None:
+    """Return a unit's health, or None if none was observed."""
+    observation = _observation(ObservationType.HEALTH, latest, snapshot)
+    return observation.status if observation else None
+
+
+def _observation(kind: ObservationType, latest: ObservedUnit | None, snapshot: StateSnapshot) -> Observation | None:
+    """Return an observation of a unit's latest receipt.
 
     An observation applies only to the verified receipt. It is ignored if `latest`, the unit's current observed
     document, has a newer receipt from this run or an imported one.
@@ -23,13 +35,13 @@ def drift_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None
     if latest is None or latest.receipt is None:
         return None
     recorded = snapshot.observed.get(latest.unit.name)
-    observation = snapshot.observations.get(latest.unit.name, {}).get(ObservationType.DRIFT)
-    if recorded is None or observation is None or observation.status != DRIFTED:
+    observation = snapshot.observations.get(latest.unit.name, {}).get(kind)
+    if recorded is None or observation is None:
         return None
     verified = (observation.unit.uid, observation.execution_key)
     if recorded.receipt != latest.receipt or verified != (latest.unit.uid, latest.receipt.execution_key):
         return None
-    return observation.detail or DRIFTED
+    return observation
 
 
 def outdated_observations(

@@ -52,6 +52,7 @@ class Part(Enum):
     DIFFS = "the diffs of {}", "file"
     ORIGIN = "the source of {}", "environment"
     PICTURE = "{}", "diagram"
+    CHECKS = "the results of {}", "check"
 
 
 class Block(Struct, frozen=True, dict=True):

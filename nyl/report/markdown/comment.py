@@ -7,6 +7,7 @@ from nyl.core.diagnostics import Severity
 from nyl.core.wording import counted, enumerated
 from nyl.engine.model.results import Report, ReportKind
 from nyl.report.markdown.alarms import alarm_block
+from nyl.report.markdown.attestations import checks_block
 from nyl.report.markdown.budget import Block, Part, Rank, fit_with_notice, joined
 from nyl.report.markdown.context import MarkdownContext, linked
 from nyl.report.markdown.details import approval_block, detail_blocks
@@ -62,6 +63,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
             yield from _section(outcome, report.kind, is_one=is_one)
     if not is_one and report.kind is not ReportKind.VALIDATE:
         yield _unchanged_environments(outcomes)
+    yield checks_block(report.environments)
     yield warning_block(report.diagnostics)
     yield origin_block(report, context)
 

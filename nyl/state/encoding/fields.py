@@ -281,7 +281,7 @@ _RULES: dict[type, _Rules] = {
     ),
     # A checkpoint is stored as an ObservedUnit with additional fields. Its artifacts are separate files.
     Checkpoint: _Rules(
-        "effects work removed incomplete confirmed",
+        "effects work removed incomplete confirmed attestations",
         always=("effects",),
         read=lambda values: values.update(observed=from_plain(model.ObservedUnit, values["extra"])),
         write=lambda checkpoint, plain: to_plain(checkpoint.observed) | plain,

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant
+from nyl.project.units import unit_attestations
 from nyl.state.model.documents import Data, Digest, Document, ObservedUnit
 
 ENVIRONMENT_SCOPE = ""
@@ -49,11 +50,7 @@ class Attestations(Document, frozen=True):
 
 def declared_names(spec: Data, *, external: bool | None = None) -> tuple[str, ...]:
     """Return the attestations that a unit's spec declares, optionally only the external ones or the driver's."""
-    field = spec.get("attestations")
-    if not isinstance(field, list):  # In a unit stored by an earlier version, the field may be the kind's own.
-        return ()
-    entries = (entry for entry in field if isinstance(entry, dict) and "name" in entry)
-    return tuple(entry["name"] for entry in entries if external in (None, entry.get("from") == "external"))
+    return tuple(name for name, entry in unit_attestations(spec).items() if external in (None, entry.external))
 
 
 def receipt_subject(observed: ObservedUnit | None) -> Subject | None:

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.clock import Instant
 from nyl.project.resources import StateLocation
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.documents import Data, Document, Hold, ObservedUnit, StateRecord, Work
 
 
@@ -100,6 +101,8 @@ class Checkpoint(Struct, frozen=True):
     incomplete: str = ""
     confirmed: str = ""
     """How a waiting teardown was confirmed."""
+    attestations: Attestations | None = None
+    """The results that the receipt's execution reported."""
 
 
 class Signal(Struct, frozen=True):

@@ -46,6 +46,7 @@ class Renaming(Struct, frozen=True):
             desired=self.rekey({unit: self._desired(document) for unit, document in state.desired.items()}),
             observed=self.rekey({unit: self._observed(document) for unit, document in state.observed.items()}),
             observations=self.rekey(observations),
+            attestations=self.rekey(state.attestations),
             evidence=Evidence(lambda run: self.run(state.evidence[run]), state.evidence),
         )
 

@@ -41,7 +41,7 @@ from nyl.units.outcomes import (
     Verified,
     VerifyOutcome,
 )
-from nyl.units.outputs import OutputsInvalid, read_outputs
+from nyl.units.outputs import OutputsInvalid, read_attestations, read_outputs
 
 _MAX_PLAN_BYTES = 1024 * 1024
 _DRIFTED = 2
@@ -164,12 +164,12 @@ class CommandDriver:
             return unapproved
         command = arguments(unit.spec["command"])
         retryable = bool(unit.spec.get("idempotent"))
-        result, files = run_step(command, unit, context)
+        result, files = run_step(command, unit, context, attests=True)
         failure = step_failure(command[0], result, unit.timeout, retryable)
         if failure is not None:
             return failure
         try:
-            return Succeeded(read_outputs(files.outputs) or {})
+            return Succeeded(read_outputs(files.outputs) or {}, attestations=read_attestations(files.attestations))
         except OutputsInvalid as problem:
             if result.cancelled:
                 return Uncertain(f"the run was cancelled while {command[0]} ran, and {problem}")
@@ -189,15 +189,15 @@ class CommandDriver:
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
         """Run the verify step. Exit code 0 means no drift; 2 means drift, described by the last output line."""
         step = arguments(unit.spec["verify"])
-        result, _ = run_step(step, unit, context, receipt)
+        result, files = run_step(step, unit, context, receipt, attests=True)
         failed = interruption_failure(step[0], result, unit.timeout)
         if failed is not None:
             return failed
-        if result.exit_code == _DRIFTED:
-            return Verified(True, result.last_line or f"{step[0]} found drift")
-        if result.exit_code != 0:
+        if result.exit_code not in (0, _DRIFTED):
             return Failed(FailureCategory.EXECUTION, True, f"{step[0]} exited with code {result.exit_code}")
-        return Verified(False)
+        drifted = result.exit_code == _DRIFTED
+        detail = (result.last_line or f"{step[0]} found drift") if drifted else ""
+        return Verified(drifted, detail, attestations=read_attestations(files.attestations))
 
     def inspect(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> InspectOutcome:
         """Run the inspect step: exit code 0 with an outputs file is applied, 3 is not applied."""

@@ -11,6 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.durations import format_duration
+from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.units.admission import as_string
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
@@ -39,6 +40,7 @@ class StepFiles(Struct, frozen=True):
     inputs: Path
     outputs: Path
     receipt: Path | None = None
+    attestations: Path | None = None
 
     def variables(self, environment: str, unit: str) -> dict[str, str]:
         """Return the step's NYL_* environment variables."""
@@ -48,7 +50,8 @@ class StepFiles(Struct, frozen=True):
             "NYL_UNIT": unit,
             "NYL_ENVIRONMENT": environment,
         }
-        return variables if self.receipt is None else {**variables, "NYL_RECEIPT": str(self.receipt)}
+        optional = {"NYL_RECEIPT": self.receipt, "NYL_ATTESTATIONS": self.attestations}
+        return variables | {name: str(path) for name, path in optional.items() if path is not None}
 
 
 def prepare_step(temporary: Path, values: Mapping[str, Any], receipt: ReceiptFacts | None = None) -> StepFiles:
@@ -69,9 +72,14 @@ def run_step(
     receipt: ReceiptFacts | None = None,
     *,
     capture_stdout: bool = False,
+    attests: bool = False,
 ) -> tuple[ToolResult, StepFiles]:
-    """Run a step in the checkout."""
+    """Run a step in the checkout. With `attests`, it may report the attestations that the unit declares."""
     files = prepare_step(context.temporary, unit.spec.get("values", {}), receipt)
+    if attests and unit.spec.get("attestations"):
+        results = context.temporary / "attestations.json"
+        results.unlink(missing_ok=True)
+        files = replace(files, attestations=results)
     # Python buffers its output when it is not connected to a terminal.
     defaults = {"NYL_SOURCE_COMMIT": context.revision, "PYTHONUNBUFFERED": "1"}
     variables = {**defaults, **context.variables, **files.variables(unit.environment, unit.name)}

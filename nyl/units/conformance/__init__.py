@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, cast
 
+from nyl.state.model.attestations import AttestationResult, declared_names
 from nyl.units.conformance.declaration import declaration_problems
 from nyl.units.conformance.faults import ToolFault
 from nyl.units.conformance.interruption import check_interruptions
@@ -173,6 +174,8 @@ def _verification_problems(driver: Verifies, unit: ResolvedUnit, trial: Trial, r
     match outcome:
         case Verified(drifted=True):
             problems.append(f"reports drift after a successful execution: {outcome.detail}")
+        case Verified(attestations=results) if declared_names(unit.spec) and AttestationResult.FAIL in results.values():
+            problems.append(f"reports a failed attestation after a successful execution: {dict(results)}")
         case Failed():
             problems.append(f"failed to verify: {outcome.message}")
     problems += trial.cancelled(
