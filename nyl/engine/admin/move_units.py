@@ -40,7 +40,7 @@ def move_units(workspace: Workspace, operation: Operation, origin: str, units: S
     """
     states, environments = States(workspace), (origin, operation.environment)
     source, target = (states.store(environment_named(workspace, name)) for name in environments)
-    invocation = open_invocation(workspace, Selection(environments), SourceChoice())
+    invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     for error in invocation.failures.values():
         raise error
     declared = {name: rendered.rendering.units for name, rendered in invocation.rendered.items()}

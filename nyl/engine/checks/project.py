@@ -62,7 +62,13 @@ class ProjectCheck:
             environment,
             rendering.units,
             self._driver_of,
-            ReferenceScope(self._others, self._project.environments, rendering.broken, self._project.unreadable_named),
+            ReferenceScope(
+                self._others,
+                self._project.environments,
+                rendering.broken,
+                self._project.unreadable_named,
+                self._project.promotion_paths,
+            ),
             problems,
             self._expansions[environment.name],
         )

@@ -13,6 +13,7 @@ from nyl.engine.model.graph import dependency_order
 from nyl.engine.model.references import UnitGraph, find_references, unit_edges
 from nyl.engine.model.requests import Selection
 from nyl.engine.model.selection import select_environments
+from nyl.project.resources import EnvironmentSource
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit, UnitIdentity
 from nyl.state.model.snapshot import StateSnapshot
@@ -20,7 +21,7 @@ from nyl.state.model.snapshot import StateSnapshot
 
 @dataclass(frozen=True)
 class ListedEnvironment:
-    """A declared environment. `source` is its revision, its pinned commit, or the working tree's commit."""
+    """A declared environment. `source` is its revision, pin or PromotionPath, or the working tree's commit."""
 
     environment: str
     labels: Mapping[str, str]
@@ -86,13 +87,19 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
         ListedEnvironment(
             name,
             environments[name].labels,
-            environments[name].source.commit or environments[name].source.revision or "working tree's commit",
+            _describe_source(environments[name].source),
             environments[name].state.desired_ref,
             environments[name].state.observed_ref,
             str(environments[name].location),
         )
         for name in _select(workspace, names)
     ]
+
+
+def _describe_source(source: EnvironmentSource) -> str:
+    if source.promotion_path is not None:
+        return f"promotion {source.promotion_path}"
+    return source.commit or source.revision or "working tree's commit"
 
 
 def list_units(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedUnit]:

@@ -83,7 +83,7 @@ class _Planner:
             if only is None or unit in only
         )
         units = tuple(
-            replace(row, inputs_digest=digest(prepared.units[row.unit].rendered.spec))
+            replace(row, inputs_digest=digest(survey.promotions.spec(prepared.units[row.unit])))
             if row.verdict in (Action.EXECUTE, Action.AWAIT_APPROVAL)
             else row
             for row in units

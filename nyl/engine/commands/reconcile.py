@@ -29,6 +29,7 @@ from nyl.engine.model.selection import check_unit_names, units_by_environment
 from nyl.engine.ownership.declared import has_claims
 from nyl.engine.prepare.environment import PreparedEnvironment, environments_needed
 from nyl.engine.prepare.invocation import Invocation, open_invocation
+from nyl.engine.prepare.promoted import confirm_promotion
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.reporting.reconcile import Conclusion
 from nyl.engine.resolve.producers import UpstreamOutcome
@@ -107,14 +108,10 @@ class _Reconciler:
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
-        upcoming, self._upcoming = self._upcoming, None
+        attempt = partial(self._attempt, name, request)
         try:
-            if self.invocation.workspace.cancelled():
-                raise cancelled_before_start_error(name)
-            if isinstance(upcoming, NylError):
-                raise upcoming
-            run = upcoming or self._prepare(name, request)
-            report = run.report()
+            # A pass that only finishes teardowns must not switch to a version whose units have not run.
+            run, report = attempt() if name in self.completed else self.invocation.with_latest_promotion(name, attempt)
         except NylError as error:
             self.preceding[name] = UpstreamOutcome.failed(name, error)
             return EnvironmentReport.failed(name, error)
@@ -130,6 +127,15 @@ class _Reconciler:
             }
         )
         return report
+
+    def _attempt(self, name: str, request: ReconcileRequest) -> tuple["ReconcileRun", EnvironmentReport]:
+        upcoming, self._upcoming = self._upcoming, None
+        if self.invocation.workspace.cancelled():
+            raise cancelled_before_start_error(name)
+        if isinstance(upcoming, NylError):
+            raise upcoming
+        run = upcoming or self._prepare(name, request)
+        return run, run.report()
 
     def _prepare(self, name: str, request: ReconcileRequest) -> "ReconcileRun":
         prepared = self.invocation.prepare(name)
@@ -232,6 +238,7 @@ class ReconcileRun(Run):
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         invocation, prepared, request, only = self._invocation, self._prepared, self._request, self._only
+        confirm_promotion(prepared, snapshot)
         self._warnings += check_source(self._workspace, prepared, self._transaction.store, snapshot)
         facts = RunFacts(
             self._name,

@@ -27,6 +27,7 @@ from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
+from nyl.engine.prepare.promoted import confirm_promotion
 from nyl.engine.prepare.slots import slot_pool
 from nyl.engine.recovery.evidence import Evidence, evidence_of
 from nyl.engine.recovery.inheritance import obsolete_evidence
@@ -62,8 +63,12 @@ def recover_environment(workspace: Workspace, request: RecoverRequest) -> Report
     Raises NYL-COMMIT-IDENTITY-MISSING, validation errors and lease errors.
     """
     identity = commit_identity(workspace, request.author)
-    invocation = open_invocation(workspace, Selection((request.environment,)), SourceChoice())
-    prepared = invocation.prepare(request.environment)
+    invocation = open_invocation(workspace, Selection((request.environment,)), SourceChoice(), requires_promotion=False)
+    return invocation.with_latest_promotion(request.environment, partial(_recover, invocation, request, identity))
+
+
+def _recover(invocation: Invocation, request: RecoverRequest, identity: Identity) -> Report:
+    workspace, prepared = invocation.workspace, invocation.prepare(request.environment)
     store = invocation.states.store(prepared.environment)
     transaction = Transaction(
         workspace, store, OPERATION, identity, request.wait_lease, prepared.source.commit, imports=True
@@ -106,6 +111,7 @@ def _import_dead_runs(
     snapshot: StateSnapshot,
 ) -> Conclusion:
     workspace, source, run = invocation.workspace, prepared.source, transaction.run
+    confirm_promotion(prepared, snapshot)
     check_source(workspace, prepared, transaction.store, snapshot)
     facts = RunFacts(prepared.name, run, source.commit, source.revision, snapshot.desired_commit, OPERATION, reason)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(), kinds_of(prepared.units), deletes=False)

@@ -24,6 +24,7 @@ from nyl.engine.reporting.verdicts import status_verdict
 from nyl.engine.reporting.warnings import condition_warnings
 from nyl.engine.resolve.dead_runs import dead_runs
 from nyl.engine.run.survey import Survey, survey_environment
+from nyl.project.resources import EnvironmentSource
 from nyl.state.model.lease import dead_runs as ended_runs
 from nyl.state.model.lease import unrecorded_breaks
 from nyl.state.model.snapshot import StateSnapshot
@@ -78,7 +79,7 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
 
 def _head_is_unpublished(invocation: Invocation, name: str) -> bool:
     failure = invocation.failures.get(name)
-    follows_head = invocation.workspace.worktree.environments[name].source.revision is None
+    follows_head = invocation.workspace.worktree.environments[name].source == EnvironmentSource()
     return follows_head and failure is not None and failure.diagnostic.code is Code.SOURCE_UNREACHABLE
 
 

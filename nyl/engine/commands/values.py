@@ -105,7 +105,7 @@ def _value(
 def _obstacle(workspace: Workspace, producer: UnitAddress, snapshot: StateSnapshot) -> Unavailable | None:
     """Return why a unit's receipt is outdated at the source commit, or None if it is current."""
     name = producer.environment or ""
-    invocation = open_invocation(workspace, Selection((name,)), SourceChoice())
+    invocation = open_invocation(workspace, Selection((name,)), SourceChoice(), requires_promotion=False)
     survey = survey_environment(invocation, invocation.prepare(name), snapshot, evaluates_fingerprints=True)
     resolution = survey.resolutions.get(producer.unit)
     if resolution is None:

@@ -80,7 +80,11 @@ class KeyInputs(Struct, frozen=True):
 
     def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
         """Evaluate in parallel the fingerprints that need no reference. Failures recur during resolution."""
-        ahead = [unit for unit in units if self.contents[unit.name].inputs.fingerprint and not unit.references]
+        ahead = [
+            unit
+            for unit in units
+            if self.contents[unit.name].inputs.fingerprint and not (unit.references or unit.promotions)
+        ]
         if len(ahead) > 1:
             from concurrent.futures import ThreadPoolExecutor
 

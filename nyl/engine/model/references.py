@@ -164,6 +164,15 @@ def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any
     body, example = written[_PROMOTION_KEY], "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
     if len(written) != 1 or not isinstance(body, Mapping):
         raise _invalid(unit, pointer, "must have `fromPromotion` as its only key, with a mapping as its value", example)
+    for field in sorted(body.keys() & {"paths", "record"}):
+        raise NylError(
+            Code.PROMOTE_UNSUPPORTED,
+            f"Field `{field_path(pointer, 'spec')}.fromPromotion.{field}` of unit {unit.name} is reserved and "
+            "not supported.",
+            example,
+            unit=unit.name,
+            location=unit.location,
+        )
     if body.keys() - {"path"} != {"value"} or not all(isinstance(name, str) and name for name in body.values()):
         raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
     return PromotionReference(pointer, body["value"], body.get("path", ""))
@@ -280,9 +289,9 @@ def unreadable_producer_error(
 
 
 def substitute(value: object, values: Mapping[str, Any], pointer: str = "") -> Any:
-    """Replace each reference with its value. `values` is keyed by the reference's pointer."""
+    """Replace the references whose pointers are in `values`. The inserted values are not searched."""
     if is_reference(value):
-        return values[pointer]
+        return values.get(pointer, value)
     if isinstance(value, Mapping):
         return {key: substitute(item, values, join(pointer, key)) for key, item in value.items()}
     if isinstance(value, list):

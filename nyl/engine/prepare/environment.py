@@ -152,7 +152,13 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
         rendered.environment,
         rendered.rendering.units,
         workspace.driver_of,
-        ReferenceScope(others, rendered.project.environments, (), rendered.project.unreadable_named),
+        ReferenceScope(
+            others,
+            rendered.project.environments,
+            (),
+            rendered.project.unreadable_named,
+            rendered.project.promotion_paths,
+        ),
         problems,
         rendered.expansions,
     )

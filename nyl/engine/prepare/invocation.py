@@ -1,9 +1,9 @@
 """Select the environments of one command, render each at its source commit, and order them producers first."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Self
+from typing import Self, TypeVar
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -22,12 +22,16 @@ from nyl.engine.prepare.environment import (
     prepare_environment,
     render_environment,
 )
+from nyl.engine.prepare.promoted import PromotionChangedError, recorded_source
 from nyl.engine.prepare.source_commit import Source, check_snapshot_source, decide_source, watch_sources
 from nyl.git.config import Identity
 from nyl.git.worktree.snapshots import WorktreeSnapshot, capture
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.secrets.provider import SecretsProvider
 from nyl.project.units import RenderedUnit
+
+_RESELECTIONS = 4
+_Result = TypeVar("_Result")
 
 
 @dataclass
@@ -72,6 +76,22 @@ class Invocation:
         rendered = self.rendered[name]
         return prepare_environment(self.workspace, rendered, lambda other: self._units_of(rendered, other))
 
+    def with_latest_promotion(self, name: str, attempt: Callable[[], _Result]) -> _Result:
+        """Call `attempt`. If it finds a new promotion under the lease, render that commit and call it again.
+
+        Each attempt takes the lease anew, because a run records its source commit when it starts.
+        """
+        for _ in range(_RESELECTIONS):
+            try:
+                return attempt()
+            except PromotionChangedError:
+                self.workspace.progress(name, "another version was promoted; resolving again")
+            self.states.invalidate()
+            declared = self.workspace.worktree.environments[name]
+            source = recorded_source(self.states, declared, required=True)
+            self.rendered = {**self.rendered, name: render_environment(self.workspace, declared, source, self.sources)}
+        return attempt()
+
     def _units_of(self, consumer: RenderedEnvironment, name: str) -> Mapping[str, RenderedUnit] | None:
         """Return another environment's enabled units. An unselected one is rendered at the consumer's commit."""
         if name in self.rendered:
@@ -86,10 +106,13 @@ def open_invocation(
     choice: SourceChoice,
     author: Identity | None = None,
     concurrency: int | None = None,
+    *,
+    requires_promotion: bool = True,
 ) -> Invocation:
     """Select, render and order environments. `author` is used for commits and defaults to Git's identity.
 
     Raises errors that concern the whole selection, such as an unknown name or a cycle. Others are kept in `failures`.
+    Commands that execute no units clear `requires_promotion`; see `recorded_source`.
     """
     project = workspace.worktree
     selected = select_environments(project.environments, project.groups, selection)
@@ -102,15 +125,16 @@ def open_invocation(
         )
     watch_sources(workspace, selected)
     snapshot = _capture(workspace, selected[0]) if choice.worktree else None
-    sources = SourceProjects(workspace, author)
     rendered: dict[str, RenderedEnvironment] = {}
-    failures: dict[str, NylError] = {}
+    invocation = Invocation(workspace, (), rendered, SourceProjects(workspace, author), {}, author, concurrency)
+    invocation.states.batch(environment.name for environment in selected)  # one fetch for all promotion records
     for declared in selected:
         try:
-            source = _source(workspace, declared, choice, snapshot)
-            rendered[declared.name] = render_environment(workspace, declared, source, sources)
+            source = _source(invocation, declared, choice, snapshot, requires_promotion)
+            rendered[declared.name] = render_environment(workspace, declared, source, invocation.sources)
         except NylError as error:
-            failures[declared.name] = error.about(environment=declared.name)
+            invocation.failures[declared.name] = error.about(environment=declared.name)
+    invocation.states.batch(())
     several = len(selected) > 1
     needs = {
         environment.name: environments_needed(workspace, rendered[environment.name])
@@ -118,22 +142,29 @@ def open_invocation(
         else frozenset[str]()
         for environment in selected
     }
-    return Invocation(workspace, order_environments(needs), rendered, sources, failures, author, concurrency)
+    invocation.order = order_environments(needs)
+    return invocation
 
 
 def _source(
-    workspace: Workspace, environment: Environment, choice: SourceChoice, snapshot: WorktreeSnapshot | None
+    invocation: Invocation,
+    environment: Environment,
+    choice: SourceChoice,
+    snapshot: WorktreeSnapshot | None,
+    requires_promotion: bool,
 ) -> Source:
     if choice.proposal is not None and _follows(environment.source, choice.proposal.branch):
         return Source(choice.proposal.commit, is_proposal=True)
-    if snapshot is None:
-        return decide_source(workspace, environment, choice.override)
-    return Source(snapshot.commit, snapshot=snapshot)
+    if snapshot is not None:
+        return Source(snapshot.commit, snapshot=snapshot)
+    if choice.override is None and environment.source.promotion_path is not None:
+        return recorded_source(invocation.states, environment, required=requires_promotion)
+    return decide_source(invocation.workspace, environment, choice.override)
 
 
 def _follows(source: EnvironmentSource, branch: str | None) -> bool:
     """Return whether an environment's source tracks a branch."""
-    if source.commit is not None:
+    if source.commit is not None or source.promotion_path is not None:
         return False
     return branch is None or source.revision in (None, branch, f"refs/heads/{branch}")
 

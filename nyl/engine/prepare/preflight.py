@@ -10,6 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.wording import with_article
 from nyl.engine.model.references import (
+    PromotionReference,
     Reference,
     check_reference,
     collect_cycles,
@@ -17,7 +18,8 @@ from nyl.engine.model.references import (
     unknown_producer_error,
     unreadable_producer_error,
 )
-from nyl.project.resources import Environment
+from nyl.engine.prepare.promotion_references import checked_promotions
+from nyl.project.resources import Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
 from nyl.project.units import ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.units.admission import check_admission, secret_keys
@@ -45,6 +47,7 @@ class CheckedUnit(Struct, frozen=True):
     """Units of the same environment that must be current first."""
     foreign: frozenset[UnitAddress]
     """Units of other environments that must be current first."""
+    promotions: tuple[PromotionReference, ...] = ()
 
     @property
     def name(self) -> str:
@@ -77,6 +80,7 @@ class ReferenceScope(Struct, frozen=True):
     """This environment's units that failed to render."""
     unreadable: Callable[[str], Sequence["Unreadable"]] = lambda _: ()
     """The unreadable documents with a given name."""
+    paths: Mapping[str, PromotionPath] = {}
 
 
 def check_units(
@@ -107,6 +111,9 @@ def check_units(
             references,
             frozenset(address.unit for address in addresses if address.environment is None),
             frozenset(address for address in addresses if address.environment is not None),
+            promotions=tuple(
+                checked_promotions(unit, driver.reference_fields, environment.name, nameable.paths, report)
+            ),
         )
     for consumer in checked.values():
         types = expansions[consumer.name].types if consumer.name in expansions else {}

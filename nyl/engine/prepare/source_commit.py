@@ -13,10 +13,11 @@ from nyl.core.wording import enumerated
 from nyl.engine.context.remotes import SourceRemote
 from nyl.engine.context.workspace import Workspace
 from nyl.engine.prepare.driver_calls import inputs_of
-from nyl.git.ancestry import is_ancestor
+from nyl.git.ancestry import fetch_nearby, is_ancestor
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
+from nyl.state.model.promotions import PromotionRecord
 
 
 class Source(Struct, frozen=True):
@@ -27,6 +28,8 @@ class Source(Struct, frozen=True):
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
     """Whether the commit is only previewed, for a pull request or a push."""
+    promotion: PromotionRecord | None = None
+    """The record that selected the commit."""
 
     @property
     def revision(self) -> str:
@@ -79,6 +82,32 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
     if not environment.allow_unprotected_source:
         _require_reachable(remote, environment, source.commit, [])
     return source
+
+
+def promoted_source(workspace: Workspace, environment: Environment, record: PromotionRecord) -> Source:
+    """Fetch and check a promoted commit. Raises NYL-SOURCE-UNREACHABLE."""
+    _fetch_allowed(SourceRemote(workspace), environment, record.source_commit)
+    return Source(record.source_commit, promotion=record)
+
+
+def check_allowed_source(workspace: Workspace, environment: Environment, commit: str) -> None:
+    """Fetch a commit, and raise NYL-SOURCE-UNREACHABLE unless the environment may run from it."""
+    _fetch_allowed(SourceRemote(workspace), environment, commit)
+    confirm_reachable(workspace, environment)
+
+
+def _fetch_allowed(remote: SourceRemote, environment: Environment, commit: str) -> None:
+    if remote.objects.resolve(commit) is None and not environment.allow_unprotected_source:
+        fetch_nearby(remote.refs, commit, remote.presumed_tips(_protected_patterns(remote, environment)))
+    if not remote.has_commit(commit):
+        raise NylError(
+            Code.SOURCE_UNREACHABLE,
+            f"Commit {commit} was not found in {remote.description}.",
+            f"push or fetch the commit, or promote another one to {environment.name}",
+            environment=environment.name,
+        )
+    if not environment.allow_unprotected_source:
+        _require_reachable(remote, environment, commit, [])
 
 
 def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:

@@ -1,13 +1,15 @@
 """Compare a unit's inputs with those of its receipt for `nyl plan --explain`."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from nyl.core.canonical import canonical_json
 from nyl.core.masking import combined_masker
 from nyl.core.pointers import field_path, get, join
 from nyl.core.structs import replace
+from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Explanation, ValueChange
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.ledger import Ledger
@@ -29,21 +31,29 @@ def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explan
     """
     if resolution.resolved_spec is None or resolution.inputs is None:
         return Explanation(other=(resolution.decision.reason or "the unit is not resolved",))
-    return _compare(unit, resolution.resolved_spec, resolution.inputs, ledger)
+    return _compare(unit, resolution.resolved_spec, resolution.inputs, ledger, {})
 
 
-def explain_own_inputs(unit: CheckedUnit, inputs: InputRecord, ledger: Ledger, *, has_fingerprint: bool) -> Explanation:
-    """Compare a blocked unit's unresolved spec and its files with those of its receipt."""
+def explain_own_inputs(
+    unit: CheckedUnit, inputs: InputRecord, ledger: Ledger, promoted: Mapping[str, Any], *, has_fingerprint: bool
+) -> Explanation:
+    """Compare a blocked unit's unresolved spec, promoted values and files with those of its receipt."""
     recorded = ledger.desired_of(unit.name)
     inputs = replace(inputs, fingerprint=recorded.inputs.fingerprint if recorded else None)
-    explanation = _compare(unit, None, inputs, ledger)
+    explanation = _compare(unit, None, inputs, ledger, promoted)
     if has_fingerprint and recorded is not None:
         note = "its fingerprint or rendered manifests depend on its producers and were not compared"
         return replace(explanation, other=(*explanation.other, note))
     return explanation
 
 
-def _compare(unit: CheckedUnit, resolved: Mapping[str, Any] | None, inputs: InputRecord, ledger: Ledger) -> Explanation:
+def _compare(
+    unit: CheckedUnit,
+    resolved: Mapping[str, Any] | None,
+    inputs: InputRecord,
+    ledger: Ledger,
+    promoted: Mapping[str, Any],
+) -> Explanation:
     observed, recorded = ledger.observed_of(unit.name), ledger.desired_of(unit.name)
     receipt = observed.receipt if observed else None
     if receipt is None or recorded is None:
@@ -51,8 +61,10 @@ def _compare(unit: CheckedUnit, resolved: Mapping[str, Any] | None, inputs: Inpu
     if receipt.execution_key != recorded.execution_key:
         return Explanation(other=("the receipt's inputs are no longer stored because a later execution failed",))
     other = list(_other(recorded.inputs, inputs))
-    old, new = recorded.spec, unit.rendered.spec
-    if resolved is not None:
+    if resolved is None:
+        old = substitute(recorded.spec, dict(_values_at(recorded.resolved_spec, promoted)))
+        new = substitute(unit.rendered.spec, promoted)
+    else:
         old, new = recorded.resolved_spec, resolved
         other += _dependencies(dependency_keys(old), dependency_keys(new))
     if receipt.behavior_version != unit.driver.behavior_version:
@@ -65,6 +77,12 @@ def _compare(unit: CheckedUnit, resolved: Mapping[str, Any] | None, inputs: Inpu
         for pointer in (field[1:] for field in fields)
     )
     return Explanation(fields, tuple(_files(recorded.inputs, inputs)), tuple(other), values)
+
+
+def _values_at(spec: Mapping[str, Any], pointers: Iterable[str]) -> Iterator[tuple[str, Any]]:
+    for pointer in pointers:
+        with suppress(KeyError):
+            yield pointer, get(spec, pointer)
 
 
 def _value_text(spec: Mapping[str, Any], pointer: str) -> str | None:

@@ -14,6 +14,7 @@ from nyl.engine.model.graph import dependents_of
 from nyl.engine.model.references import substitute
 from nyl.engine.prepare.driver_calls import CompletionOf, declared_inputs, recovery_policy, unchanged_completion
 from nyl.engine.prepare.preflight import CheckedUnit
+from nyl.engine.prepare.promoted import Promotions
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.producers import ProducerReceipt, Unavailable
 from nyl.engine.rules.authorization import Authorization
@@ -98,7 +99,9 @@ class Resolver:
         rules: RunRules | None = None,
         complete: CompletionOf = unchanged_completion,
         review: Callable[[CheckedUnit, str], Review] | None = None,
+        promotions: Promotions | None = None,
     ) -> None:
+        self._promotions = promotions or Promotions()
         self._review = review
         self._rules = rules or RunRules()
         self._units = units
@@ -175,7 +178,11 @@ class Resolver:
                     continue
                 producers = self._producers(consumer)
                 available = all(isinstance(producer, ProducerReceipt) for producer in producers.values())
-                if available and self._incarnation_conflict(consumer) is None:
+                if (
+                    available
+                    and not self._promotions.missing(consumer)
+                    and self._incarnation_conflict(consumer) is None
+                ):
                     evaluations[consumer.name] = partial(self._evaluate_ahead, consumer, producers)
         return decisions, evaluations
 
@@ -202,12 +209,16 @@ class Resolver:
             need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
         }
         missing = [producer.reason for producer in producers.values() if isinstance(producer, Unavailable)]
+        if unpromoted := self._promotions.missing_error(unit):
+            missing.append(f"a promoted value is missing: {unpromoted.diagnostic.fix}")
         if self.ledger.is_held(unit.name):
             self.ledger.settle(unit.name, None)
             return self._resolve_held(unit, producers, missing)
         fence = self._incarnation_conflict(unit)
         if fence is not None:
             return Resolution(Decision(DecisionStatus.BLOCKED, fence))
+        if unpromoted:
+            return Resolution(decide_blocked("; ".join(missing), self.ledger.observed_of(unit.name)), error=unpromoted)
         if missing:
             return Resolution(
                 decide_blocked("; ".join(missing), self.ledger.observed_of(unit.name)), producers=producers
@@ -285,7 +296,7 @@ class Resolver:
             assert isinstance(production, ProducerReceipt)
             return production
 
-        values: dict[str, Any] = {}
+        values = self._promotions.values(unit)
         provenance: dict[str, Provenance] = {}
         try:
             for reference in unit.references:

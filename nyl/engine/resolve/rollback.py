@@ -104,7 +104,7 @@ def check_source(
     environment, source = prepared.environment, prepared.source
     confirm_reachable(workspace, environment)
     commit = source.snapshot.base if source.snapshot else source.commit
-    if commit is None or source.override is not None or source.is_proposal:
+    if commit is None or source.override is not None or source.is_proposal or environment.source.promotion_path:
         return ()
     guard = _Guard(workspace, environment, commit, EnvironmentSource() if source.snapshot else environment.source)
     for deployed in deployed_commits(workspace, store, snapshot, source.commit):

@@ -14,6 +14,7 @@ from nyl.engine.model.references import substitute
 from nyl.engine.prepare.driver_calls import CompletionOf
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.preflight import CheckedUnit
+from nyl.engine.prepare.promoted import Promotions
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.rules.review import Review, review_execution
 from nyl.git.objects import ObjectReader
@@ -27,10 +28,11 @@ class OwnInputs(Struct, frozen=True):
     objects: ObjectReader
     inputs: KeyInputs
     complete: CompletionOf
+    promotions: Promotions = Promotions()
 
     def evaluate(self, unit: CheckedUnit, values: Mapping[str, Any]) -> tuple[Mapping[str, Any], InputRecord]:
         """Return a unit's completed spec and its inputs. `values` is keyed by pointer. Raises NylError."""
-        completion = self.complete(unit, substitute(unit.rendered.spec, values))
+        completion = self.complete(unit, substitute(unit.rendered.spec, {**values, **self.promotions.values(unit)}))
         assert completion is not None
         inputs = self.inputs(unit, completion.spec)
         assert inputs is not None
@@ -56,7 +58,7 @@ class OwnInputs(Struct, frozen=True):
                 return None
         elif self.has_fingerprint(unit):
             inputs = replace(inputs, fingerprint=self.objects.resolve(self.prepared.source.commit, "^{tree}"))
-        return execution_key(unit.driver, {**unit.rendered.spec, "dependsOn": []}, inputs)
+        return execution_key(unit.driver, {**self.promotions.spec(unit), "dependsOn": []}, inputs)
 
     def review(self, plan: ReviewedPlan, unit: CheckedUnit, key: str) -> Review:
         """Compare a unit that is about to run with the reviewed plan."""
@@ -66,5 +68,5 @@ class OwnInputs(Struct, frozen=True):
             key,
             lambda values: self.digest(unit, values),
             reports_digest=unit.reports_digest,
-            spec_digest=digest(unit.rendered.spec),
+            spec_digest=digest(self.promotions.spec(unit)),
         )

@@ -81,7 +81,7 @@ class Previews:
     def mark(self, plans: DriverPlans) -> None:
         """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
         prepared, ledger = self.survey.prepared, self.survey.ledger
-        own = own_inputs(self.invocation, prepared, None)
+        own = own_inputs(self.invocation, prepared, None, self.survey.promotions)
         for name in prepared.order:
             unit, resolution = prepared.units[name], self.survey.resolutions[name]
             if resolution.standing in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
@@ -91,7 +91,9 @@ class Previews:
                 self.forecasts[self._address(name)] = Forecast(self._recorded(name), assumed=True)
                 if name in self.rows:
                     inputs = prepared.inputs[name].record
-                    explanation = explain_own_inputs(unit, inputs, ledger, has_fingerprint=own.has_fingerprint(unit))
+                    explanation = explain_own_inputs(
+                        unit, inputs, ledger, own.promotions.values(unit), has_fingerprint=own.has_fingerprint(unit)
+                    )
                     self._update(name, may_run=True, inputs_digest=own.digest(unit, None), explanation=explanation)
 
     def plan(self, recorded: RecordedUnits) -> None:
@@ -103,7 +105,7 @@ class Previews:
         from nyl.engine.execution.executor import open_executor
 
         with open_executor(self.invocation, recorded) as executor:
-            own = own_inputs(self.invocation, self.survey.prepared, executor.slots)
+            own = own_inputs(self.invocation, self.survey.prepared, executor.slots, self.survey.promotions)
             executor.map(
                 lambda name: self._preview(units[name], own, executor), needs, cancel_on_error=True, needs=needs
             )

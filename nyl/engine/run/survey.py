@@ -18,6 +18,7 @@ from nyl.engine.model.results import Leaving
 from nyl.engine.prepare.driver_calls import cached_completions, completions
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.promoted import Promotions
 from nyl.engine.prepare.slots import SlotPool, UnitCheckouts, plan_checkouts, slot_pool
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.reporting.verdicts import resolution_errors
@@ -41,6 +42,11 @@ class Survey(Struct, frozen=True):
     leaving: tuple[Leaving, ...]
     deletions: Deletions
     warnings: tuple[Diagnostic, ...] = ()
+
+    @property
+    def promotions(self) -> Promotions:
+        """The records that the units were resolved with."""
+        return Promotions.of(self.prepared, self.snapshot.promotions)
 
     def errors(self, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
         """Return the resolution errors, limited to `only` if given."""
@@ -66,12 +72,13 @@ def resolve_environment(
     if lifecycle.deletes:
         check_removals(prepared, ledger, workspace)
     lifecycle.settle(ledger)
-    own, plan = own_inputs(invocation, prepared, slots), lifecycle.permissions.plan
+    promotions = Promotions.of(prepared, snapshot.promotions)
+    own, plan = own_inputs(invocation, prepared, slots, promotions), lifecycle.permissions.plan
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
     review = partial(own.review, plan) if plan else None
     foreign = ForeignProducers(states, workspace.worktree.environments, preceding or {})
-    return Resolver(units, prepared.order, own.inputs, foreign, ledger, rules, own.complete, review)
+    return Resolver(units, prepared.order, own.inputs, foreign, ledger, rules, own.complete, review, promotions)
 
 
 def survey_environment(
@@ -107,10 +114,14 @@ def survey_environment(
     return Survey(prepared, snapshot, ledger, resolver.resolutions, leaving, deletions, warnings)
 
 
-def own_inputs(invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None) -> OwnInputs:
+def own_inputs(
+    invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None, promotions: Promotions
+) -> OwnInputs:
     """Return the evaluator of an environment's inputs. Without slots it runs no fingerprint and renders nothing."""
     complete = (cached_completions if slots is None else completions)(prepared.name, prepared.rendered.source_project)
-    return OwnInputs(prepared, invocation.workspace.objects, _key_inputs(invocation, prepared, slots), complete)
+    return OwnInputs(
+        prepared, invocation.workspace.objects, _key_inputs(invocation, prepared, slots), complete, promotions
+    )
 
 
 def _key_inputs(invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None) -> KeyInputs:

@@ -17,11 +17,10 @@ from nyl.project.loading.discovery import Project
 from nyl.project.parsing.values import Subject, resource_error
 from nyl.project.repositories import resolve_repository
 from nyl.project.resources import GitRepository
+from nyl.project.units import REFERENCE_KEYS
 
 ROOT = "/spec/releaseInputs"
 """JSON pointer to a DeploymentTarget's bindings."""
-
-_RESERVED = "fromPromotion"
 
 
 class InlineValue(Struct, frozen=True):
@@ -54,9 +53,10 @@ class FromPublication(Struct, frozen=True):
 
 
 class FromUnit(Struct, frozen=True):
-    """`fromUnit`: an unresolved reference to another unit's output or artifact."""
+    """`fromUnit` or `fromPromotion`: a reference that the publishing unit resolves."""
 
     reference: Mapping[str, Any]
+    key: str = "fromUnit"
 
 
 BindingSource = InlineValue | FromFile | FromGit | FromPublication | FromUnit
@@ -84,7 +84,7 @@ class BindingContext(Struct, frozen=True):
     own_url: str | None = None
     """The URL of the project's repository, if any."""
     units: UnitValues | None = None
-    """Values for `fromUnit` bindings. If None, such bindings are rejected."""
+    """Values for `fromUnit` and `fromPromotion` bindings. If None, such bindings are rejected."""
     line_of: Callable[[str], int] | None = None
     """Maps JSON pointers to lines. If None, errors point to the target's first line."""
 
@@ -140,9 +140,6 @@ def read_binding(context: BindingContext, address: ReleaseAddress, name: str, ra
     """Parse a schema-valid binding. Raises NYL-INPUT-BINDING, NYL-REPOSITORY-UNKNOWN and NYL-URL-REFUSED."""
     place = join(ROOT, str(address), name)
     [(kind, fields)] = raw.items()
-    if kind == _RESERVED:
-        sentence = f"uses {kind}, which is reserved for orchestration and cannot be resolved here."
-        raise context.error(Code.INPUT_BINDING, place, sentence, "use value, fromFile, fromGit or fromPublication")
     owner = f"the binding {address}/{name} of DeploymentTarget {context.target.name}"
     return Binding(address, name, _source(context, place, kind, fields, owner), place)
 
@@ -150,8 +147,8 @@ def read_binding(context: BindingContext, address: ReleaseAddress, name: str, ra
 def _source(context: BindingContext, place: str, kind: str, fields: Any, owner: str) -> BindingSource:
     if kind == "value":
         return InlineValue(fields)
-    if kind == "fromUnit":
-        return FromUnit(fields)
+    if kind in REFERENCE_KEYS:
+        return FromUnit(fields, kind)
     path, pointer = fields["path"], fields.get("pointer", "")
     if kind == "fromFile":
         return FromFile(path, pointer)

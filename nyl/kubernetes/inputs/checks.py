@@ -133,16 +133,16 @@ def missing_input_error(
 
 
 def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | None:
-    """Return NYL-INPUT-BINDING for a `fromUnit` binding that is unsupported here or was not resolved."""
+    """Return NYL-INPUT-BINDING for a reference that is unsupported here or was not resolved."""
     if not isinstance(binding.source, FromUnit):
         return None
     if context.units is None:
-        sentence = "uses fromUnit, which is reserved for orchestration and cannot be resolved here."
+        sentence = f"uses {binding.source.key}, which is reserved for orchestration and cannot be resolved here."
         fix = f"publish {context.target.name} with a KubernetesPublication unit, or bind value, fromFile or fromGit"
     elif context.units.values is None or context.units.is_known(str(binding.address), binding.input):
         return None
     else:
-        sentence, fix = "has an unresolved fromUnit reference.", "run the command again"
+        sentence, fix = f"has an unresolved {binding.source.key} reference.", "run the command again"
     return context.error(Code.INPUT_BINDING, binding.place, sentence, fix)
 
 

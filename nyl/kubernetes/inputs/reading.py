@@ -22,7 +22,7 @@ from nyl.kubernetes.inputs.bindings import (
 )
 from nyl.kubernetes.inputs.documents import read_document, value_at
 from nyl.kubernetes.inputs.provenance import carried_key, publication_key
-from nyl.kubernetes.inputs.sources import InputSources, describe_unit_reference
+from nyl.kubernetes.inputs.sources import InputSources, describe_promotion_reference, describe_unit_reference
 from nyl.kubernetes.model.tree import StateFile
 
 
@@ -37,6 +37,7 @@ class InputSource(StrEnum):
     UNIT = "fromUnit"
     DEFAULT = "default"
     OVERRIDE = "override"
+    PROMOTION = "fromPromotion"
 
 
 class Bound(Struct, frozen=True):
@@ -107,12 +108,11 @@ class SourceReader:
 
     def _from_unit(self, binding: Binding, source: FromUnit) -> Bound:
         units, key = self._context.units, str(binding.address)
+        origin = InputSource(source.key)
+        describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:
-            return Bound(
-                InputSource.UNIT, binding.place, detail=describe_unit_reference(source.reference), is_known=False
-            )
-        value = units.values[key][binding.input]
-        return Bound(InputSource.UNIT, binding.place, value, describe_unit_reference(source.reference))
+            return Bound(origin, binding.place, detail=describe(source.reference), is_known=False)
+        return Bound(origin, binding.place, units.values[key][binding.input], describe(source.reference))
 
     def _from_publication(self, binding: Binding, source: FromPublication) -> Bound:
         if source.carry is not None:

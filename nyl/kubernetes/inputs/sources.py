@@ -74,6 +74,12 @@ UNKNOWN = UnitValues()
 """Used to list bindings without resolving them."""
 
 
+def describe_promotion_reference(reference: Mapping[str, Any]) -> str:
+    """Describe a reference, such as `promoted value image of path dev-to-staging`."""
+    path = f" of path {reference['path']}" if "path" in reference else ""
+    return f"promoted value {reference.get('value')}{path}"
+
+
 def describe_unit_reference(reference: Mapping[str, Any]) -> str:
     """Describe a reference, such as `output host of unit infra/database`."""
     unit = f"{reference['environment']}/{reference['unit']}" if "environment" in reference else reference["unit"]

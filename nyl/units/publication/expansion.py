@@ -1,4 +1,4 @@
-"""Add a target's `fromUnit` bindings to its unit's spec, before any state is read."""
+"""Add a target's `fromUnit` and `fromPromotion` bindings to its unit's spec, before any state is read."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -9,6 +9,7 @@ from nyl.core.diagnostics import NylError
 from nyl.kubernetes.declared.resources import declared_target
 from nyl.kubernetes.declared.target_documents import target_document, written_bindings
 from nyl.project.loading.discovery import Project
+from nyl.project.units import REFERENCE_KEYS
 from nyl.units.completion import Expansion, PushedBranch
 from nyl.units.publication.releases import RELEASES
 
@@ -35,7 +36,7 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
         )
     claims = (f"DeploymentTarget {spec['target']}",)
     pushes = tuple(_pushes(project, spec["target"]))
-    if not any(True for _ in written_bindings(document, "fromUnit")):
+    if not any(True for source in REFERENCE_KEYS for _ in written_bindings(document, source)):
         return Expansion(spec, claims=claims, pushes=pushes)
     from nyl.units.publication.references import unit_references
 

@@ -1,4 +1,4 @@
-"""Convert a target's `fromUnit` bindings to references of its unit. Disabled groups are ignored."""
+"""Convert a target's `fromUnit` and `fromPromotion` bindings to references of its unit. Disabled groups are ignored."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -12,6 +12,7 @@ from nyl.kubernetes.declared.target_documents import target_document, written_bi
 from nyl.kubernetes.declared.targets import effective_target
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseAddress
 from nyl.project.loading.discovery import Project
+from nyl.project.units import REFERENCE_KEYS
 from nyl.units.publication.releases import RELEASES, Releases
 
 
@@ -21,9 +22,10 @@ def unit_references(project: Project, target: str) -> tuple[Releases, Mapping[st
     groups = _enabled_groups(declarations, target)
     document, _ = target_document(project, target)
     releases: dict[str, dict[str, Any]] = {}
-    for key, name, reference in written_bindings(document, "fromUnit"):
-        if key.partition("/")[0] in groups:
-            releases.setdefault(key, {})[name] = {"fromUnit": dict(reference)}
+    for source in sorted(REFERENCE_KEYS):
+        for key, name, reference in written_bindings(document, source):
+            if key.partition("/")[0] in groups:
+                releases.setdefault(key, {})[name] = {source: dict(reference)}
     return releases, _types(declarations, groups, releases)
 
 

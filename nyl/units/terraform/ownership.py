@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from nyl.project.units import REFERENCE_KEYS
 from nyl.units.claims import ABSENT, ClaimSource
 from nyl.units.outcomes import FailureCategory
 from nyl.units.terraform.analysis.configuration import UNKNOWN, read_module
@@ -80,7 +81,7 @@ def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
     backend, overrides = block.name if block else spec.get("backendType"), spec.get("backend", {})
     workspace = spec.get("workspace") or _variable(spec, "TF_WORKSPACE") or _DEFAULT
-    if backend is None or "fromUnit" in overrides or not isinstance(workspace, str):
+    if backend is None or REFERENCE_KEYS.intersection(overrides) or not isinstance(workspace, str):
         return None
     if _variable(spec, "TF_CLI_ARGS_init") or _variable(spec, "TF_CLI_ARGS"):
         return None
@@ -141,7 +142,7 @@ def _setting(settings: Any, name: str) -> Any:
     for part in name.split("."):
         if isinstance(settings, list) and settings:
             settings = settings[0]
-        if not isinstance(settings, Mapping) or "fromUnit" in settings:
+        if not isinstance(settings, Mapping) or REFERENCE_KEYS.intersection(settings):
             return settings
         settings = settings.get(part)
     return settings

@@ -80,8 +80,8 @@ def test_a_reference_to_a_unit_is_kept_as_it_is_written() -> None:
     assert read({"fromUnit": reference}).source == FromUnit(reference)
 
 
-def test_a_promotion_is_reserved() -> None:
-    assert refusal({"fromPromotion": {}}).startswith("` uses fromPromotion, which is reserved for orchestration")
+def test_a_promotion_reference_is_left_to_the_publishing_unit() -> None:
+    assert read({"fromPromotion": {"value": "image"}}).source == FromUnit({"value": "image"}, "fromPromotion")
 
 
 def reasons(raw: Any) -> list[str]:

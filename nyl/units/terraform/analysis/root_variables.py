@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
+from nyl.project.units import REFERENCE_KEYS
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import UNKNOWN, constant
 from nyl.units.terraform.analysis.parse_cache import parse_files
@@ -62,7 +63,7 @@ def _override(value: Value, layer: Value, name: str) -> Value:
 def _value(data: Any) -> Value:
     """Replace references, which are resolved only during a run, with `ANY`."""
     if isinstance(data, Mapping):
-        return ANY if "fromUnit" in data else {name: _value(item) for name, item in data.items()}
+        return ANY if REFERENCE_KEYS.intersection(data) else {name: _value(item) for name, item in data.items()}
     if isinstance(data, list | tuple):
         return [_value(item) for item in data]
     return ANY if data is UNKNOWN else data
