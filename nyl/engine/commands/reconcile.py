@@ -340,6 +340,7 @@ class ReconcileRun(Run):
             deletions=lifecycle.deletions(resolver.ledger, self._outcome),
             leaving_only=self._request.deletions.only,
             plan_digest=self._plan.digest if self._plan else None,
+            local=self._request.local,
         )
         self.verdicts, self.readable = conclusion.verdicts, conclusion.readable
         return conclusion
