@@ -36,7 +36,7 @@ def command(
 ) -> "Exit":
     """Check deployed units for drift, and record the findings.
 
-    Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift.
+    Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift or a failed attestation.
     """
     from nyl.cli.shared.github_run import on_trusted_checkout
     from nyl.cli.shared.invocation import run_operation

@@ -36,6 +36,7 @@ from nyl.engine.reporting.verdicts import (
 )
 from nyl.engine.reporting.warnings import condition_warnings
 from nyl.engine.resolve.resolver import Resolution
+from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
@@ -170,6 +171,7 @@ class Conclusion(Struct, frozen=True, dict=True):
                 {name: result for name, result in self.ledger.results.items() if not result.removed}
             ),
             observations=outdated_observations(self.ledger.snapshot, observed),
+            attestations=checkpoint_changes(self.ledger.snapshot, self.ledger.results),
             announces=bool(self.ledger.takeover.breaks),
             consumes=self.consumption,
         )
