@@ -90,6 +90,7 @@ class _UnitMove(Struct, frozen=True):
             {unit: moved.observed.get(unit) for unit in desired},
             {unit: ledger.facts_of(unit).artifacts for unit in desired},
             observations={unit: observations for unit, observations in moved.observations.items() if unit in desired},
+            attestations={unit: results for unit, results in source.attestations.items() if unit in desired},
         )
         return self._change("moved", change)
 

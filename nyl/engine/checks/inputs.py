@@ -13,7 +13,7 @@ from nyl.engine.context.workspace import Workspace
 from nyl.engine.prepare.driver_calls import declared_inputs
 from nyl.engine.prepare.input_selection import select_inputs
 from nyl.engine.prepare.preflight import CheckedUnit
-from nyl.project.resources import Environment
+from nyl.project.resources import Environment, EnvironmentSource
 from nyl.units.inputs import SourceField
 from nyl.units.source_tree import SourceTree
 
@@ -43,7 +43,7 @@ class InputCheck:
         """Report the units' input problems, as warnings if the environment runs from another revision."""
         for unit in units:
             for diagnostic in self._check(unit):
-                severity = Severity.WARNING if environment.source.revision else diagnostic.severity
+                severity = Severity.WARNING if environment.source != EnvironmentSource() else diagnostic.severity
                 yield replace(diagnostic, environment=environment.name, severity=severity)
 
     def _check(self, unit: CheckedUnit) -> list[Diagnostic]:

@@ -115,7 +115,7 @@ def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) ->
 
 
 def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> int | None:
-    """Return a run's `appliedPromotionSequence`. A run that overrides the promoted commit keeps the stored one."""
+    """Return the newest sequence that a reconcile applies, or None if it overrides the promoted commit."""
     if prepared.environment.source.promotion_path is not None and prepared.source.promotion is None:
-        return snapshot.environment_record.applied_promotion_sequence if snapshot.environment_record else None
+        return None
     return max((record.sequence for record in snapshot.promotions.values()), default=None)

@@ -24,6 +24,7 @@ from nyl.engine.execution.records import (
 )
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.promoted import applied_sequence
 from nyl.engine.recovery.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.recovery.takeover import describe_breaks
 from nyl.engine.reporting.commit_message import RunDescription, headline, summary, trailers
@@ -279,6 +280,10 @@ class Conclusion(Struct, frozen=True, dict=True):
         is_active = document is not None and document.lifecycle is LifecycleState.ACTIVE
         return is_active and self.resolutions[name].standing is DecisionStatus.CURRENT
 
+    @property
+    def _applied_sequence(self) -> int | None:
+        return applied_sequence(self.prepared, self.ledger.snapshot) if self.facts.operation == "reconcile" else None
+
     def _environment_record(self, now: Instant) -> EnvironmentRecord:
         before = self.ledger.snapshot.environment_record
         record = EnvironmentRecord(
@@ -287,6 +292,8 @@ class Conclusion(Struct, frozen=True, dict=True):
             tuple(sorted(self.prepared.units)),
             self.prepared.environment.document,
             before.extra if before else {},
+            applied_promotion_sequence=self._applied_sequence
+            or (before.applied_promotion_sequence if before else None),
         )
         if not (self._settles and all(map(self._is_current, record.ownership))):
             return record
@@ -296,6 +303,8 @@ class Conclusion(Struct, frozen=True, dict=True):
     def _details(self) -> dict[str, object]:
         details: dict[str, object] = {"reason": self.facts.reason} if self.facts.reason else {}
         details |= self.prepared.source.details | self._reported_details
+        if self._applied_sequence is not None:
+            details["appliedPromotionSequence"] = self._applied_sequence
         if self.ledger.holds:
             details["held"] = sorted(self.ledger.holds)
         return details
