@@ -34,6 +34,7 @@ from nyl.engine.recovery.inheritance import obsolete_evidence
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.reporting.reconcile import Conclusion
 from nyl.engine.resolve.rollback import check_source
+from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.decision import RunRules
 from nyl.engine.rules.lifecycle import Kind, decide_lifecycle
 from nyl.engine.rules.recorded_kinds import RecordedKinds
@@ -222,7 +223,7 @@ def retry(snapshot: StateSnapshot, unit: str, reason: str) -> Change:
 
 
 def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> Change:
-    """Adopt the receipt, outputs and artifacts that a run checkpointed. Keep a later repair, which they predate.
+    """Adopt the receipt, artifacts and attestations that a run checkpointed. Keep a later repair, which they predate.
 
     Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED if the unit has no condition, is held, or has a different execution
     key or uid than the checkpoint.
@@ -243,7 +244,9 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> Change:
     after = ObservedUnit(document.unit, receipt, repair=observed.repair, extra=observed.extra, claims=claims)
     fields = {"executionKey": receipt.execution_key, "result": "accepted", "run": run, "reason": reason}
     return replace(
-        _change(snapshot, unit, after, condition, fields), artifacts={unit: dict(evidence.checkpoint.artifacts)}
+        _change(snapshot, unit, after, condition, fields),
+        artifacts={unit: dict(evidence.checkpoint.artifacts)},
+        attestations=checkpoint_changes(snapshot, {unit: evidence.checkpoint}),
     )
 
 

@@ -14,6 +14,8 @@ from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.resolve.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
+from nyl.engine.rules.attestations import attestations_data, unit_attestations
+from nyl.engine.rules.drift import health_of
 from nyl.engine.run.survey import survey_environment
 from nyl.project.units import UnitAddress
 from nyl.state.encoding import codec
@@ -50,7 +52,10 @@ def artifact_value(
 def unit_documents(
     workspace: Workspace, environment: str, unit: str, part: str | None, revision: str | None
 ) -> Mapping[str, Any]:
-    """Return a unit's `desired` or `observed` document, or both if `part` is None. Raises NYL-UNIT-UNKNOWN."""
+    """Return a unit's `desired` or `observed` document, or without `part` both, its attestations and health.
+
+    Raises NYL-UNIT-UNKNOWN.
+    """
     _, snapshot = recorded_state(workspace, environment, revision)
     desired, observed = snapshot.desired.get(unit), snapshot.observed.get(unit)
     stored: dict[str, Mapping[str, Any]] = {}
@@ -60,7 +65,13 @@ def unit_documents(
         stored["observed"] = codec.plain(codec.OBSERVED_UNIT, observed)
     if not stored:
         raise _unrecorded_unit(environment, unit, {*snapshot.desired, *snapshot.observed}, part)
-    return stored[part] if part else stored
+    if part:
+        return stored[part]
+    checks = {
+        "attestations": attestations_data(unit_attestations(snapshot, unit)),
+        "health": health_of(observed, snapshot),
+    }
+    return {**stored, **{key: value for key, value in checks.items() if value}}
 
 
 def _unrecorded_unit(environment: str, unit: str, known: Iterable[str], part: str | None = None) -> NylError:

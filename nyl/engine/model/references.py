@@ -18,7 +18,7 @@ from nyl.project.units import COMMON_REFERENCE_FIELDS, REFERENCE_KEYS, RenderedU
 from nyl.project.unreadable import Unreadable
 
 _KEY = "fromUnit"
-_FIELDS = {"unit", "environment", "output", "artifact", "pointer", "evidence"}
+_FIELDS = {"unit", "environment", "output", "artifact", "pointer", "evidence", "attestations"}
 _PROMOTION_KEY = "fromPromotion"
 _Parsed = TypeVar("_Parsed")
 
@@ -57,7 +57,7 @@ def is_reference(value: object) -> TypeGuard[Mapping[str, Any]]:
 def find_references(unit: RenderedUnit, fields: Sequence[str]) -> tuple[Reference, ...]:
     """Return the references in a unit's spec. `fields` points to the kind-specific fields that accept them.
 
-    Raises all NYL-REFERENCE-INVALID and NYL-ATTESTATIONS-UNSUPPORTED errors together.
+    Raises all NYL-REFERENCE-INVALID errors together.
     """
     problems = Problems()
     found = tuple(read_references(unit, fields, problems.add))
@@ -132,21 +132,17 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
     example = f"write {{{_KEY}: {{unit: <name>, output: <output>}}}} or {{unit: <name>, artifact: <name>, pointer: /…}}"
     if len(written) != 1 or not isinstance(body, Mapping):
         raise _invalid(unit, pointer, "must have `fromUnit` as its only key, with a mapping as its value", example)
-    if body.get("evidence") == "attested" or "attestations" in body:
-        raise NylError(
-            Code.ATTESTATIONS_UNSUPPORTED,
-            f"The reference at `{field_path(pointer, 'spec')}` of unit {unit.name} requires attestations, "
-            "which are not supported.",
-            "remove `attestations` and use `evidence: published`, the default",
-            unit=unit.name,
-            location=unit.location,
-        )
+    names = body.get("attestations", [])
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise _invalid(unit, pointer, "must have a list of names as `attestations`", "write `attestations: [<name>]`")
+    if body.get("evidence", "published") not in ("published", "attested"):
+        raise _invalid(unit, pointer, f"has the unknown evidence {body['evidence']!r}", "use `published` or `attested`")
     unknown = set(body) - _FIELDS
-    all_strings = all(isinstance(value, str) for value in body.values())
+    all_strings = all(isinstance(value, str) for key, value in body.items() if key != "attestations")
     complete = (
         ("output" in body) != ("artifact" in body) and "unit" in body and not ("output" in body and "pointer" in body)
     )
-    if unknown or not all_strings or not complete or body.get("evidence", "published") != "published":
+    if unknown or not all_strings or not complete:
         raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
     if not _is_pointer(body.get("pointer", "")):
         fix = "start the pointer with a slash, and write ~0 for a tilde and ~1 for a slash inside a key"

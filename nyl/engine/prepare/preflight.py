@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
+from nyl.core.structs import replace
 from nyl.core.wording import with_article
 from nyl.engine.model.references import (
     PromotionReference,
@@ -18,6 +19,7 @@ from nyl.engine.model.references import (
     unknown_producer_error,
     unreadable_producer_error,
 )
+from nyl.engine.model.requirements import Requirement, check_requirement, read_requirements
 from nyl.engine.prepare.promotion_references import checked_promotions
 from nyl.project.resources import Environment, PromotionPath
 from nyl.project.templating.units import check_moved_from
@@ -48,6 +50,8 @@ class CheckedUnit(Struct, frozen=True):
     foreign: frozenset[UnitAddress]
     """Units of other environments that must be current first."""
     promotions: tuple[PromotionReference, ...] = ()
+    requirements: tuple[Requirement, ...] = ()
+    """The attestations that its producers must pass first."""
 
     @property
     def name(self) -> str:
@@ -118,6 +122,8 @@ def check_units(
     for consumer in checked.values():
         types = expansions[consumer.name].types if consumer.name in expansions else {}
         _check_producers(consumer, environment, _Targets(own, nameable, types), report)
+        if requirements := tuple(_check_requirements(consumer, environment, own, nameable.others, report)):
+            checked[consumer.name] = replace(consumer, requirements=requirements)
     for problem in (*check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
     collect_cycles({name: unit.needs for name, unit in checked.items()}, "Units", problems)
@@ -153,6 +159,18 @@ def _check_producers(
                     check_reference(reference, unit.rendered, producer, targets.types.get(reference.pointer))
                 except NylError as error:
                     report(error)
+
+
+def _check_requirements(
+    unit: CheckedUnit, environment: Environment, own: KnownUnits, others: Renderings, report: Callable[[NylError], None]
+) -> Iterator[Requirement]:
+    for requirement in read_requirements(environment.name, unit.rendered, unit.references):
+        address = requirement.producer
+        producer = ((others(address.environment) or {}) if address.environment else own).get(address.unit)
+        try:
+            yield check_requirement(requirement, unit.rendered, producer) if producer else requirement
+        except NylError as error:
+            report(error)
 
 
 def check_claims(units: Mapping[str, RenderedUnit], expansions: Mapping[str, Expansion]) -> Iterator[NylError]:

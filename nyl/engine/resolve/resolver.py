@@ -16,6 +16,7 @@ from nyl.engine.prepare.driver_calls import CompletionOf, declared_inputs, recov
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.prepare.promoted import Promotions
 from nyl.engine.recovery.ledger import Ledger
+from nyl.engine.resolve.attested import require_attestations
 from nyl.engine.resolve.producers import ProducerReceipt, Unavailable
 from nyl.engine.rules.authorization import Authorization
 from nyl.engine.rules.decision import (
@@ -322,6 +323,8 @@ class Resolver:
             found[UnitAddress(need)] = self._own_producer(need)
         for address in sorted(unit.foreign, key=str):
             found[address] = self._foreign(address)
+        for address in {requirement.producer for requirement in unit.requirements}:
+            found[address] = require_attestations(self.ledger.snapshot.environment, unit, address, found[address])
         return found
 
     def _own_producer(self, name: str) -> ProducerReceipt | Unavailable:
@@ -329,6 +332,8 @@ class Resolver:
         observed = self.ledger.observed_of(name)
         provenance = self.ledger.provenance_of(name)
         if decision.readable and observed is not None and observed.receipt is not None and provenance is not None:
-            return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact)
+            return ProducerReceipt(
+                observed.receipt, provenance, self.ledger.artifact, self.ledger.attestations_of(name)
+            )
         again = decision.standing is DecisionStatus.READY and (decision.drifted or decision.repaired or decision.forced)
         return Unavailable(f"{name} {'must run again first' if again else _UNAVAILABLE_REASONS[decision.standing]}")

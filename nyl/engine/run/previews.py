@@ -187,6 +187,9 @@ class Previews:
         awaited = [address for address, found in resolution.producers.items() if not isinstance(found, ProducerReceipt)]
         if not awaited or any(self._address(need.unit, need.environment) not in self.forecasts for need in awaited):
             return False
+        attested_later = {requirement.producer for requirement in unit.requirements if requirement.external}
+        if any(need in attested_later and not self._forecast(unit.name, need).assumed for need in awaited):
+            return False  # The producer's new receipt needs `nyl attest` first.
         observed = self.survey.ledger.observed_of(unit.name)
         if observed is None or observed.condition is None:
             return True

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
-from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.durations import parse_duration
 from nyl.core.pointers import join, lies_in, split
@@ -100,11 +99,15 @@ class SpecChecker:
             raise resource_error(subject, "", "must be a mapping.", "write `spec` as a mapping of fields")
         merged = {**defaults, **_without_empty(spec, spec_schema(self._kind))}
         problems = Problems()
-        rejected = dict(_attestation_errors(merged, subject)) | dict(_unknown_env_fields(merged, subject))
+        rejected = dict(_unknown_env_fields(merged, subject))
         for problem in (*rejected.values(), *self._schema_problems(merged, subject, tuple(rejected))):
             problems.add(problem)
         if not len(problems):
-            for problem in (*_timeout_errors(merged, subject), *_env_value_errors(merged, subject)):
+            for problem in (
+                *_timeout_errors(merged, subject),
+                *_env_value_errors(merged, subject),
+                *_attestation_errors(merged, subject),
+            ):
                 problems.add(problem)
         problems.raise_any()
         return merged
@@ -135,22 +138,11 @@ def _without_empty(value: Mapping[str, Any], schema: Mapping[str, Any]) -> dict[
     return result
 
 
-def _attestation_errors(spec: Mapping[str, Any], subject: Subject) -> Iterator[tuple[str, NylError]]:
-    """Reject attestations before schema validation, because they have a dedicated error code."""
-    entries = spec.get("dependsOn")
-    for index, entry in enumerate(entries if isinstance(entries, list) else ()):
-        if isinstance(entry, dict) and (entry.get("evidence") == "attested" or "attestations" in entry):
-            pointer = f"/dependsOn/{index}"
-            yield (
-                pointer,
-                resource_error(
-                    subject,
-                    pointer,
-                    "requires attestations, which are not supported yet.",
-                    "remove `attestations`, and omit `evidence` or set it to `published`",
-                    Code.ATTESTATIONS_UNSUPPORTED,
-                ),
-            )
+def _attestation_errors(spec: Mapping[str, Any], subject: Subject) -> Iterator[NylError]:
+    names = [entry["name"] for entry in spec.get("attestations", ())]
+    for index, name in enumerate(names):
+        if name in names[:index]:
+            yield resource_error(subject, f"/attestations/{index}", f"repeats the name {name}.", "remove or rename it")
 
 
 def _unknown_env_fields(spec: Mapping[str, Any], subject: Subject) -> Iterator[tuple[str, NylError]]:
@@ -172,7 +164,7 @@ def _env_value_errors(spec: Mapping[str, Any], subject: Subject) -> Iterator[Nyl
     for name in env.get("values", ()):
         if name in REFERENCE_KEYS:
             problem, fix = "has no variable name", f"write one reference per variable: `NAME: {{{name}: ...}}`"
-        elif name in _SET_BY_NYL:
+        elif name in _SET_BY_NYL or (name == "NYL_ATTESTATIONS" and spec.get("attestations")):
             problem, fix = "is set by nyl", "use another variable name"
         elif name in env.get("secrets", ()):
             problem, fix = f"conflicts with `spec.env.secrets.{name}`", "remove one of the two entries"

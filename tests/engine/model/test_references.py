@@ -75,10 +75,10 @@ def test_a_reference_stands_for_the_whole_value() -> None:
     assert refusal({"x": {**output("host", "db"), "default": "y"}}).diagnostic.code is Code.REFERENCE_INVALID
 
 
-@pytest.mark.parametrize("addition", [{"evidence": "attested"}, {"attestations": ["built"]}])
-def test_attestations_are_refused_rather_than_ignored(addition: dict[str, Any]) -> None:
+@pytest.mark.parametrize("addition", [{"evidence": "tested"}, {"attestations": "built"}, {"attestations": [1]}])
+def test_malformed_attestation_requirements_are_rejected(addition: dict[str, Any]) -> None:
     error = refusal({"x": {"fromUnit": {"unit": "db", "output": "host", **addition}}})
-    assert error.diagnostic.code is Code.ATTESTATIONS_UNSUPPORTED
+    assert error.diagnostic.code is Code.REFERENCE_INVALID
 
 
 def test_references_are_found_at_any_depth_of_a_field_that_takes_them() -> None:

@@ -69,6 +69,8 @@ def test_a_timeout_may_be_seven_days(tmp_path: Path) -> None:
         "  outputs: {host: {type: text}}",
         "  outputs: {'bad name': {type: string}}",
         "  dependsOn: web",
+        "  dependsOn: [{unit: a, evidence: tested}]",
+        "  attestations: [{name: a}, {name: a, from: external}]",
         "  dependsOn: [Web]",
         "  dependsOn: [{environment: infra}]",
         "  deletionPolicy: Delete",
@@ -81,12 +83,6 @@ def test_a_timeout_may_be_seven_days(tmp_path: Path) -> None:
 )
 def test_bad_values_are_refused_at_their_line(tmp_path: Path, field: str) -> None:
     assert "web" in refused(tmp_path, field)
-
-
-@pytest.mark.parametrize("entry", ["{unit: a, evidence: attested}", "{unit: a, attestations: [slsa]}"])
-def test_attestations_are_refused_by_their_own_code(tmp_path: Path, entry: str) -> None:
-    found = problems_of(tmp_path, {"e.yaml": ENVIRONMENT, "u.yaml": UNIT + f"  dependsOn:\n  - {entry}\n"})
-    assert [(each.code, str(each.location)) for each in found] == [(Code.ATTESTATIONS_UNSUPPORTED, "u.yaml:8")]
 
 
 def test_a_spec_without_a_required_field_is_refused(tmp_path: Path) -> None:

@@ -77,7 +77,7 @@ def test_a_reference_mixed_with_other_fields_is_refused(world: World) -> None:
 
 @pytest.mark.parametrize("place", ["reference", "dependency"])
 @pytest.mark.parametrize("addition", [{"evidence": "attested"}, {"attestations": ["scan"]}])
-def test_asking_for_attestations_is_rejected(world: World, addition: dict[str, object], place: str) -> None:
+def test_a_bare_receipt_never_counts_as_attested(world: World, addition: dict[str, object], place: str) -> None:
     world.environment().unit("a", writes={"x": "1"})
     if place == "reference":
         world.unit("b", values={"x": {"fromUnit": {"unit": "a", "output": "x"} | addition}})
