@@ -14,6 +14,7 @@ from nyl.report.changes import change_text
 from nyl.report.explanations import explanation_text
 from nyl.report.leaving import leaving_text
 from nyl.report.plaintext import one_line
+from nyl.report.promotions import status_table
 from nyl.report.tables import table
 
 _VERDICT_HEADING = {
@@ -59,7 +60,8 @@ def overview_text(report: Report) -> str:
         return "no environments\n" if _succeeded(report) else ""
     headings = ("ENVIRONMENT", "STATE", "UNITS", "SOURCE", "ATTESTATIONS")
     end = None if any(row[-1] for row in rows) else -1
-    return table(headings[:end], [row[:end] for row in rows])
+    environments = table(headings[:end], [row[:end] for row in rows])
+    return "\n".join(filter(None, (environments, status_table(report.environments).text)))
 
 
 def _sections(report: Report) -> Iterator[str]:
@@ -75,6 +77,7 @@ def _sections(report: Report) -> Iterator[str]:
 def _paragraphs(section: EnvironmentReport, kind: ReportKind, *, several: bool) -> Iterator[str]:
     yield from (leaving_text(section.environment, section.leaving), _units(section, kind), _commits(section, kind))
     yield _fields({"attestations": one_line(attestations_text(section.attestations))})
+    yield status_table([section]).text
     prefix = f"{section.environment}/" if several else ""
     for unit in section.units:
         yield explanation_text(unit)
@@ -193,7 +196,8 @@ def _scalar(value: Any) -> str:
 
 def _worst_state(section: EnvironmentReport) -> str:
     if not _has_no_errors(section) and not section.units:
-        return "unreadable"
+        is_waiting = any(diagnostic.code is Code.PROMOTION_MISSING for diagnostic in section.diagnostics)
+        return "awaiting-promotion" if is_waiting else "unreadable"
     states = {unit.verdict for unit in section.units if isinstance(unit.verdict, UnitState)}
     for severity in (Exit.UNCERTAIN, Exit.FAILED, Exit.WAITING):
         matching = {state for state in states if state.exit is severity}

@@ -37,6 +37,7 @@ _ARGUMENTS = {
     "get unit": "database",
     "get output": "database/host",
     "get artifact": "database/none",
+    "promote": "dev-to-staging",
     "teardown": "--all",
     "attest": "--name qa --result pass",
     "hold": "--unit database",

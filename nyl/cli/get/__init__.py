@@ -34,6 +34,7 @@ command = _GetGroup(
         "artifact": Entry("nyl.cli.get.artifact", "Print an artifact or one of its fields."),
         "runs": Entry("nyl.cli.get.runs", "List active runs and runs with results to import."),
         "states": Entry("nyl.cli.get.states", "List an environment's settled states."),
+        "promotions": Entry("nyl.cli.get.promotions", "List promotion records."),
         "inputs": Entry("nyl.cli.get.inputs", "List the effective inputs of a target's Releases."),
         "graph": Entry("nyl.cli.get.graph", "Print an environment's dependency graph."),
     },

@@ -1,4 +1,4 @@
-"""`nyl get environments`, `units`, `outputs`, `artifacts`, `runs` and `graph`."""
+"""`nyl get environments`, `units`, `outputs`, `artifacts`, `runs`, `promotions` and `graph`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,6 +15,7 @@ from nyl.engine.model.requests import Selection
 from nyl.engine.model.selection import select_environments
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import RenderedUnit
+from nyl.state.encoding import codec
 from nyl.state.model.documents import DesiredUnit, UnitIdentity
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -146,6 +147,20 @@ def list_runs(workspace: Workspace, names: Sequence[str]) -> list[ListedRun]:
         )
         for name, snapshot in _snapshots(workspace, names, None)
         for run, ref in sorted(snapshot.runs.items())
+    ]
+
+
+def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[Mapping[str, Any]]:
+    """List the stored PromotionRecords, each with its `environment` and whether it is `applied`."""
+    from nyl.engine.promotion.pending import is_applied
+
+    states, selected = _batch(workspace, names)
+    read = _snapshot if names else _recorded
+    return [
+        {"environment": name, "applied": is_applied(record, snapshot), **codec.plain(codec.PROMOTION_RECORD, record)}
+        for name in selected
+        if (snapshot := read(states, name, revision))
+        for record in sorted(snapshot.promotions.values(), key=lambda record: record.sequence)
     ]
 
 

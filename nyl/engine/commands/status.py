@@ -61,6 +61,10 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
     invocation = open_invocation(workspace, selection, SourceChoice())
     invocation.states.batch(invocation.order)
     sections = tuple(_section(invocation, name, request.revision) for name in invocation.order)
+    if workspace.worktree.promotion_paths:
+        from nyl.engine.promotion.pending import with_promotions
+
+        sections = with_promotions(invocation.states, sections, request.revision)
     activity = read_activity(invocation, request.revision) if request.with_activity else None
     return Report(ReportKind.STATUS, sections, activity=activity)
 

@@ -53,6 +53,8 @@ class Part(Enum):
     ORIGIN = "the source of {}", "environment"
     PICTURE = "{}", "diagram"
     CHECKS = "the results of {}", "check"
+    VALUES = "{}", "promoted value"
+    PATHS = "the status of {}", "PromotionPath"
 
 
 class Block(Struct, frozen=True, dict=True):

@@ -17,6 +17,7 @@ from nyl.report.markdown.origins import origin_block
 from nyl.report.markdown.outcomes import Outcome, headline
 from nyl.report.markdown.pictures import picture_block
 from nyl.report.markdown.problems import environment_block, error_block, is_removed_environment, warning_block
+from nyl.report.markdown.promotions import paths_block, promotion_blocks
 from nyl.report.markdown.resources import resource_totals
 from nyl.report.markdown.trees import is_tree, tree_blocks
 
@@ -51,6 +52,9 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
         yield error_block(report.diagnostics)
         yield warning_block(report.diagnostics)
         return
+    if report.operation == "promote":
+        yield from promotion_blocks(report)
+        return
     outcomes = [Outcome(section) for section in report.environments]
     is_one = len(outcomes) == 1
     yield _head(report, outcomes, context)
@@ -63,6 +67,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
             yield from _section(outcome, report.kind, is_one=is_one)
     if not is_one and report.kind is not ReportKind.VALIDATE:
         yield _unchanged_environments(outcomes)
+    yield paths_block(report)
     yield checks_block(report.environments)
     yield warning_block(report.diagnostics)
     yield origin_block(report, context)

@@ -1,0 +1,121 @@
+"""The `nyl promote` command."""
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from nyl.cli.lazy import examples
+from nyl.cli.shared.options import (
+    author_option,
+    output_option,
+    report_option,
+    single_option,
+    text_value,
+    wait_lease_option,
+)
+from nyl.cli.shared.permission_options import approver_options
+
+if TYPE_CHECKING:
+    from nyl.cli.shared.output import Target
+    from nyl.core.exits import Exit
+    from nyl.state.model.promotions import IgnoredAttestation
+
+
+def _commit_value(text: str) -> str:
+    if not re.fullmatch("[0-9a-fA-F]{7,64}", text):
+        raise click.BadParameter(f"{text!r} is not a commit id of at least 7 digits. See `nyl get states`.")
+    return text.lower()
+
+
+def _ignored_value(text: str) -> "IgnoredAttestation":
+    from nyl.state.model.promotions import IgnoredAttestation
+
+    address, _, reason = text_value(text).partition("=")
+    scope, _, name = address.partition("/")
+    if not (scope and name and reason.strip()):
+        raise click.BadParameter(f"{text!r} is not of the form UNIT/NAME=REASON or environment/NAME=REASON.")
+    return IgnoredAttestation(scope, name, reason)
+
+
+@click.command(
+    "promote",
+    epilog=examples(
+        "nyl promote dev-to-staging --dry-run", "nyl promote dev-to-staging --revision v1.4.0 --reason 'Roll back'"
+    ),
+)
+@click.argument("path", type=text_value)
+@single_option(
+    "--revision", type=text_value, metavar="SOURCE_COMMIT", help="Promote this source commit's newest qualifying state."
+)
+@single_option(
+    "--state-revision",
+    type=_commit_value,
+    metavar="DESIRED_COMMIT",
+    help="Promote exactly this state from `nyl get states`.",
+)
+@click.option("--dry-run", is_flag=True, help="Show the promotion without taking the lease or recording it.")
+@single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to record with the promotion.")
+@single_option(
+    "--expect-sequence",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Fail unless the new record has this sequence number.",
+)
+@single_option(
+    "--evidence",
+    type=click.Choice(["published"]),
+    help="Waive pending attestations and the soak time. Requires --reason.",
+)
+@click.option(
+    "--ignore-attestation",
+    "ignored",
+    multiple=True,
+    type=_ignored_value,
+    metavar="UNIT/NAME=REASON",
+    help="Count a failed attestation as a pass; repeatable. For the environment's own: environment/NAME=REASON.",
+)
+@approver_options
+@wait_lease_option
+@author_option
+@output_option
+@report_option
+def command(
+    reason: str,
+    evidence: str | None,
+    approved_by: tuple[str, ...],
+    approval_source: str | None,
+    output: str,
+    targets: "Sequence[Target]",
+    **options: Any,
+) -> "Exit":
+    """Promote a tested source commit and its values along a PromotionPath. The next reconcile deploys them.
+
+    Reads the path from HEAD. By default, selects the newest qualifying state since the last promotion. A rollback, and
+    the promotion after it, require --reason and either --revision or --state-revision.
+
+    Exits 0 if the state is promoted or unchanged, or 2 if no state qualifies.
+    """
+    from nyl.cli.shared.github_run import on_trusted_checkout, reviewer_lookup
+    from nyl.cli.shared.invocation import View, run_leased
+    from nyl.cli.shared.output import Form
+    from nyl.engine.model.requests import ApprovalChoice
+    from nyl.engine.promotion.decision import PromoteRequest
+    from nyl.engine.promotion.promote import promote
+    from nyl.report.promotions import promotion_text
+
+    request = PromoteRequest(
+        reason=reason if reason.strip() else "",
+        waives_evidence=evidence is not None,
+        approval=ApprovalChoice(by=approved_by, source=approval_source),
+        **options,
+    )
+    if request.revision == "":
+        raise click.UsageError("--revision must not be empty.")
+    if request.revision and request.state_revision:
+        raise click.UsageError("--revision and --state-revision cannot be used together.")
+    if request.waives_evidence and not request.reason:
+        raise click.UsageError("--evidence published requires --reason.")
+    act = on_trusted_checkout(lambda workspace: promote(workspace, request, reviewer_lookup(workspace)))
+    return run_leased(act, View(Form(output), targets, as_text=promotion_text), "promote")

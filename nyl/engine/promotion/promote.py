@@ -1,0 +1,206 @@
+"""`nyl promote`: copy a settled state's source commit and values into another environment's state."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Severity
+from nyl.core.structs import replace
+from nyl.core.wording import enumerated, suggest
+from nyl.engine.admin.change import Change, Operation, operate_on, report_of
+from nyl.engine.approval.approvers import Approver, ApproverLookup, ApproverQuery, Approvers
+from nyl.engine.approval.lookup import find_requester
+from nyl.engine.context.remotes import SourceRemote
+from nyl.engine.context.states import States, ci_run
+from nyl.engine.context.workspace import Workspace, commit_identity
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.path_checks import path_errors
+from nyl.engine.prepare.source_commit import check_allowed_source, watch_sources
+from nyl.engine.promotion.decision import PromoteRequest, Promotion, Search, decide
+from nyl.engine.promotion.qualification import failures, recorded_evidence
+from nyl.engine.promotion.selectors import select_values
+from nyl.engine.promotion.states import SettledStates
+from nyl.engine.promotion.target_check import check_target
+from nyl.git.config import Identity
+from nyl.project.resources import Environment, PromotionPath
+from nyl.state.encoding import codec
+from nyl.state.model.changes import Landed
+from nyl.state.model.documents import Data
+from nyl.state.model.promotions import EvidenceOverride, PromotedState, PromotionEvidence, PromotionRecord
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.storage.errors import operation_cancelled
+
+_OPERATION = "promote"
+
+
+def promote(workspace: Workspace, request: PromoteRequest, lookup: ApproverLookup | None = None) -> Report:
+    """Record a promotion under the target's lease, or preview it without one.
+
+    The report's details are `outcome` and `record`. Those of its section add the `previous` record and a `skipped`
+    newer state, for display.
+    """
+    path = _committed_path(workspace, request.path)
+    try:
+        report = _Promoter(workspace, request, path, States(workspace)).run(lookup)
+    except NylError as error:
+        section = EnvironmentReport.failed(path.to_environment, error)
+        return Report(ReportKind.OPERATION, (section,), operation=_OPERATION)
+    section = replace(report.environments[0], details=report.details)
+    return replace(report, environments=(section,), details={key: report.details[key] for key in ("outcome", "record")})
+
+
+def _committed_path(workspace: Workspace, name: str) -> PromotionPath:
+    """Return a path at HEAD, and make the workspace ignore uncommitted resources."""
+    project = workspace.project_at(workspace.head) if workspace.head else None
+    if project is None or name not in project.promotion_paths:
+        uncommitted = workspace.worktree.promotion_paths.get(name)
+        known = project.promotion_paths if project else {}
+        fix = f"commit and push {uncommitted.location.file}" if uncommitted else suggest(name, known, "PromotionPath")
+        raise NylError(Code.PROMOTION_INVALID, f"PromotionPath {name} was not found at HEAD.", fix)
+    path = project.promotion_paths[name]
+    # Selectors are checked against the promoted state, whose units may differ from those at HEAD.
+    if errors := list(path_errors(project, {path.to_environment}, lambda _: None)):
+        raise NylErrors(errors)
+    workspace.worktree = project
+    return path
+
+
+@dataclass
+class _Promoter:
+    workspace: Workspace
+    request: PromoteRequest
+    path: PromotionPath
+    states: States
+
+    def run(self, lookup: ApproverLookup | None) -> Report:
+        workspace, request, choice = self.workspace, self.request, self.request.approval
+        operation = Operation(_OPERATION, self._target.name, request.author, request.wait_lease)
+        watch_sources(workspace, [self._target])
+        store = self.states.store(self._target)
+        if not request.dry_run:
+            user = commit_identity(workspace, request.author)
+            requester = find_requester(workspace, user, choice, self._target.name, lookup)
+            return operate_on(
+                workspace, store, operation, lambda snapshot, actor: self._change(snapshot, requester, actor.at)
+            )
+        # A preview precedes the approval, so it needs neither a lookup nor a Git identity.
+        user = request.author or workspace.repository.identity() or Identity("unknown", "")
+        approvers = Approvers(user, ci_run(workspace.environ), choice.by, choice.source)
+        self.states.batch([self.path.from_environment, self._target.name])
+        now, snapshot = workspace.clock.now(), store.read()
+        store.check_project(snapshot)
+        change = self._change(snapshot, approvers(ApproverQuery(self._target.name, (), {})), now)
+        return report_of(operation, snapshot, change, Landed(None, None))
+
+    @property
+    def _target(self) -> Environment:
+        return self.workspace.worktree.environments[self.path.to_environment]
+
+    @cached_property
+    def _source(self) -> SettledStates:
+        """The source's states, fetched once even if the decision is repeated."""
+        self.workspace.progress(self._target.name, f"reading the states of {self.path.from_environment}")
+        store = self.states.online(self.workspace.worktree.environments[self.path.from_environment])
+        snapshot = store.read(cached=self.request.dry_run)
+        store.check_project(snapshot)
+        return SettledStates(store, snapshot)
+
+    def _change(self, snapshot: StateSnapshot, requester: Approver, now: Instant) -> Change:
+        workspace, request = self.workspace, self.request
+        if request.revision is not None:
+            request = replace(request, revision=_commit_id(workspace, request.revision))
+        search = Search(self.path, request, self._source, snapshot.promotions, now)
+        promotion, previous = decide(search), _document(search.record)
+        if promotion is None:
+            return Change(details={"outcome": "unchanged", "record": previous, "previous": previous})
+        for commit in dict.fromkeys((str(workspace.head), promotion.state.settled.source_commit)):
+            check_allowed_source(workspace, self._target, commit)
+        record = _record(search, promotion, requester)
+        check_target(workspace, self._target, record, snapshot.promotions)
+        if workspace.cancelled():
+            raise operation_cancelled(self._target.name, _OPERATION)
+        return Change(
+            promotions={record.path: record},
+            count=f"{'rollback' if record.rollback else 'promotion'} {record.sequence} to {record.source_commit[:12]}",
+            summary=_summary(record),
+            details={
+                "outcome": "would-promote" if request.dry_run else "promoted",
+                "record": _document(record),
+                "previous": previous,
+                "skipped": _skipped(search, promotion),
+            },
+            diagnostics=tuple(_warnings(search, record)),
+        )
+
+
+def _commit_id(workspace: Workspace, revision: str) -> str:
+    """Resolve --revision. A commit id that the clone lacks is kept, to be matched against the states."""
+    try:
+        return SourceRemote(workspace).revision(revision)
+    except NylError as error:
+        if error.diagnostic.code is Code.SOURCE_MISSING and re.fullmatch("[0-9a-f]{7,64}", revision):
+            return revision
+        raise
+
+
+def _record(search: Search, promotion: Promotion, requester: Approver) -> PromotionRecord:
+    path, request, state = search.path, search.request, promotion.state
+    override, failed = EvidenceOverride(request.reason) if request.waives_evidence else None, failures(state)
+    return PromotionRecord(
+        path=path.name,
+        sequence=promotion.sequence,
+        state=PromotedState(path.from_environment, state.run, state.desired_commit, state.observed_commit),
+        source_commit=state.settled.source_commit,
+        values=select_values(path, state),
+        evidence=PromotionEvidence(search.requirements.level.value, recorded_evidence(state), override),
+        ignored_attestations=tuple(entry for entry in request.ignored if (entry.scope, entry.name) in failed),
+        rollback=promotion.rollback,
+        requested={
+            "by": list(requester.by),
+            "identity": requester.identity.value,
+            "source": requester.source,
+            "at": search.now.iso(),
+            "reason": request.reason,
+            **({"url": requester.url} if requester.url else {}),
+        },
+    )
+
+
+def _document(record: PromotionRecord | None) -> Data | None:
+    return codec.plain(codec.PROMOTION_RECORD, record) if record else None
+
+
+def _summary(record: PromotionRecord) -> Data:
+    document = codec.plain(codec.PROMOTION_RECORD, record)
+    return {key: document[key] for key in ("path", "sequence", "from", "sourceCommit", "rollback", "requested")}
+
+
+def _skipped(search: Search, promotion: Promotion) -> str:
+    newest = search.newest
+    if newest is None or newest is promotion.state:
+        return ""
+    return f"a newer state of commit {newest.settled.source_commit[:12]}: {enumerated(search.missing(newest))}"
+
+
+def _warnings(search: Search, record: PromotionRecord) -> Iterator[Diagnostic]:
+    path = search.path
+    if record.evidence.override:
+        yield Diagnostic(
+            Code.PROMOTE_EVIDENCE_OVERRIDE,
+            f"--evidence published waives the attestations and soak time that {path.name} requires.",
+            "omit --evidence to require them",
+            Severity.WARNING,
+            path.to_environment,
+        )
+    for entry in search.request.ignored:
+        if entry not in record.ignored_attestations:
+            yield Diagnostic(
+                Code.ATTESTATION_IGNORED,
+                f"--ignore-attestation {entry.scope}/{entry.name} matches no failed attestation of the selected state.",
+                f"check the name with `nyl get states -e {path.from_environment}`",
+                Severity.WARNING,
+                path.to_environment,
+            )
