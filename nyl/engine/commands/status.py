@@ -21,8 +21,9 @@ from nyl.engine.prepare.environment import render_environment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.source_commit import Source
 from nyl.engine.reporting.verdicts import status_verdict
-from nyl.engine.reporting.warnings import condition_warnings
+from nyl.engine.reporting.warnings import condition_warnings, failed_attestations
 from nyl.engine.resolve.dead_runs import dead_runs
+from nyl.engine.rules.attestations import environment_attestations
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.lease import dead_runs as ended_runs
@@ -134,6 +135,7 @@ def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:
     warnings = [leaving_warning(name, survey.leaving)] if survey.leaving else []
     warnings += [_unimported(name, run) for run in runs.left]
     record = survey.snapshot.environment_record
+    attestations = environment_attestations(survey.snapshot, prepared.environment.attestations)
     return EnvironmentReport(
         name,
         units,
@@ -148,10 +150,12 @@ def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:
             *survey.ledger.takeover.warnings,
             *(warning for warning in waiting_warnings(name, survey.deletions) if warning.unit not in runs.running),
             *condition_warnings(name, units),
+            *failed_attestations(name, attestations, units),
             *survey.errors(None),
         ),
         exit_hints=(Exit.WAITING,) if runs.left else (),
         graph=prepared.graph,
+        attestations=attestations,
     )
 
 

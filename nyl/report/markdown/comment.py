@@ -95,6 +95,9 @@ def _head(report: Report, outcomes: Sequence[Outcome], context: MarkdownContext)
     if removed := sum(map(is_removed_environment, report.diagnostics)):
         summary += f"; {counted(removed, 'environment')} no longer declared"
     title = f"## {_TITLES.get(report.kind, 'nyl')}{of}: {summary}"
+    if report.operation == "attest" and (details := report.details):
+        name = "/".join(filter(None, (details.get("unit"), details["name"])))
+        title = f"## Attestation {code(name)}{of}: {details['result']} ({details['outcome']})"
     units = [unit for outcome in outcomes for unit in outcome.section.units]
     unchanged = sum(len(outcome.unchanged) for outcome in outcomes)
     total = counted(len(units), "unit") + (f", {unchanged} of them unchanged." if unchanged else ".")
