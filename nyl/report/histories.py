@@ -20,11 +20,20 @@ def history_text(transitions: Sequence[PastTransition], unit: str | None = None)
             transition.author,
             (transition.source or "")[:_SHORT],
             transition.commit[:_SHORT],
-            transition.results.get(unit, "") if unit else _counts(transition),
+            _results(transition, unit),
         )
         for transition in transitions
     ]
     return table(("WHEN", "OPERATION", "WHO", "SOURCE", "COMMIT", "RESULTS"), rows)
+
+
+def _results(transition: PastTransition, unit: str | None) -> str:
+    if attestation := transition.attestation:
+        return f"{attestation.get('unit', 'environment')}/{attestation['name']}={attestation['result']}"
+    results = transition.results.get(unit, "") if unit else _counts(transition)
+    if transition.promotion is None:
+        return results
+    return f"promotion {transition.promotion}" + (f": {results}" if results else "")
 
 
 def _counts(transition: PastTransition) -> str:

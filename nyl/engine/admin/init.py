@@ -34,6 +34,10 @@ class PastTransition(Struct, frozen=True):
     commit: str
     results: Mapping[str, str]
     """Unit -> its result or verification finding."""
+    promotion: int | None = None
+    """The sequence of the promotion that it recorded or applied."""
+    attestation: Mapping[str, str] | None = None
+    """The `unit`, `name` and `result` that `nyl attest` recorded."""
 
 
 def recorded_state(workspace: Workspace, name: str, revision: str | None) -> tuple[StateStore, StateSnapshot]:
@@ -120,4 +124,6 @@ def _past_transition(entry: TransitionCommit) -> PastTransition:
         record.run,
         entry.commit,
         results,
+        record.summary.get("sequence") or record.summary.get("appliedPromotionSequence"),
+        record.summary.get("attestation"),
     )

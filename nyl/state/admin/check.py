@@ -13,6 +13,7 @@ from nyl.core.schemas import Validator
 from nyl.state.encoding import codec
 from nyl.state.encoding.codec import Codec, Origin, check_environment, check_unit, corrupt, decode, parse
 from nyl.state.encoding.schemas import document_schema
+from nyl.state.model.attestations import Attestations
 from nyl.state.model.commit_message import OPERATION, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.documents import (
     DesiredUnit,
@@ -25,6 +26,7 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.paths import DESIRED_ROLES, OBSERVED_ROLES, FileRole, StateFile
+from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.refs import RunRefKind
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
@@ -251,13 +253,15 @@ def _error(access: StateAccess, ref: str, commit: str, why: str) -> NylError:
 
 
 def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
-    """Yield inconsistencies between lifecycles, uids, conditions and observations.
+    """Yield inconsistencies between lifecycles, uids, conditions, observations, attestations and promotions.
 
-    A missing producer is valid: its consumers keep the values they read until they run again.
+    A missing producer is valid: its consumers keep the values they read until they run again. So are an
+    outdated `settled` and attestations for an earlier subject, which do not count.
     """
     desired = {entry.unit: entry.document for entry in placed if isinstance(entry.document, DesiredUnit)}
     observed = {entry.unit: entry.document for entry in placed if isinstance(entry.document, ObservedUnit)}
     uids: dict[str, str] = {}
+    sequences: dict[int, str] = {}
     for entry in placed:
         if isinstance(entry.document, DesiredUnit):
             yield from _desired_problems(entry.origin, entry.document, uids)
@@ -266,6 +270,20 @@ def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
             yield from _observed_problems(entry.origin, entry.document, desired.get(entry.unit))
         if isinstance(entry.document, Observation):
             yield from _observation_problems(entry, entry.document, observed.get(entry.unit))
+        if isinstance(entry.document, Attestations) and entry.unit and entry.unit not in observed:
+            yield corrupt(entry.origin, "the unit has no observed document")
+        if isinstance(entry.document, PromotionRecord):
+            yield from _promotion_problems(entry, entry.document, sequences)
+
+
+def _promotion_problems(
+    placed: LocatedDocument, record: PromotionRecord, sequences: dict[int, str]
+) -> Iterator[NylError]:
+    """Check a record and add it to `sequences`, which maps the sequences seen so far to their paths."""
+    if record.path != placed.name:
+        yield corrupt(placed.origin, f"its path {record.path} does not match its file name")
+    if sequences.setdefault(record.sequence, placed.name) != placed.name:
+        yield corrupt(placed.origin, f"the record of {sequences[record.sequence]} has the same sequence")
 
 
 def _desired_problems(origin: Origin, document: DesiredUnit, uids: dict[str, str]) -> Iterator[NylError]:

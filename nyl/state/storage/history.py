@@ -72,7 +72,7 @@ def history(
 ) -> list[TransitionCommit]:
     """Return an environment's transitions on both state refs, newest first.
 
-    `unit` selects the transitions in which that unit has a result other than `current`.
+    `unit` selects the transitions in which that unit was attested or has a result other than `current`.
     """
     tips = dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit))
     entries: dict[tuple[str, str], TransitionCommit] = {}
@@ -89,7 +89,9 @@ def history(
 
 
 def _concerns(record: TransitionRecord, unit: str) -> bool:
-    result = record.units.get(unit)
+    result, attestation = record.units.get(unit), record.summary.get("attestation")
+    if isinstance(attestation, dict):
+        return attestation.get("unit") == unit
     return isinstance(result, dict) and result.get("result") != "current"
 
 
