@@ -147,8 +147,8 @@ class SettledState:
     @cached_property
     def declared(self) -> Mapping[str, tuple[str, ...]]:
         """The declared attestation names, by unit or `ENVIRONMENT_SCOPE`. Scopes without any are omitted."""
-        reader, paths = self._states.reader, self._desired.paths
-        (files,) = reader.files(self._desired, {unit: paths.desired(unit) for unit in self.record.ownership})
+        reader = self._states.reader
+        files = reader.files(self._desired, self.record.ownership)[FileRole.DESIRED]
         documents = reader.read_many(codec.DESIRED_UNIT, files, b"attestations")
         declared = {unit: declared_names(document.spec) for unit, document in documents.items()}
         declared[ENVIRONMENT_SCOPE] = environment_names(self.record)
@@ -157,12 +157,9 @@ class SettledState:
     @cached_property
     def results(self) -> Mapping[str, Mapping[str, Attestation]]:
         """The last results before the state's end, by scope like `declared`. They can include undeclared names."""
-        reader, last, units = self._states.reader, self._lifetime[-1], self.record.ownership
-        files, observed_files = reader.files(
-            last,
-            {unit: last.paths.attestations(unit) for unit in units},
-            {unit: last.paths.observed(unit) for unit in units},
-        )
+        reader = self._states.reader
+        by_role = reader.files(self._lifetime[-1], self.record.ownership)
+        files, observed_files = by_role[FileRole.ATTESTATIONS], by_role[FileRole.OBSERVED]
         observed = reader.read_many(codec.OBSERVED_UNIT, {unit: observed_files[unit] for unit in files})
         results = {
             unit: results_for(stored, receipt_subject(observed[unit]))

@@ -1,7 +1,8 @@
 """Lazy access to the files of a state's earlier commits, across `nyl state move`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from itertools import count, islice
 from typing import Any, TypeVar
 
@@ -21,6 +22,7 @@ from nyl.state.storage.history import TransitionCommit, walk
 from nyl.state.storage.reader import StoredFile
 
 _T = TypeVar("_T")
+_parse_path = cache(StatePaths.parse)
 
 
 class Revision(Struct, frozen=True):
@@ -131,17 +133,15 @@ class RevisionReader:
                 self._documents[file.blob] = documents.one(kind, file)
         return {name: self._documents[file.blob] for name, file in files.items()}
 
-    def files(self, revision: Revision, *paths: Mapping[str, str]) -> list[dict[str, StoredFile]]:
-        """Look up groups of paths, each by unit, with one listing. Missing files are omitted."""
-        tree = self.access.documents.tree(revision.commit, revision.paths)
-        return [
-            {
-                unit: StoredFile(Origin(revision.commit, path), tree[path].oid)
-                for unit, path in group.items()
-                if path in tree
-            }
-            for group in paths
-        ]
+    def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:
+        """Return the units' files by role and unit, without artifacts and observations."""
+        files: dict[FileRole, dict[str, StoredFile]] = {role: {} for role in FileRole}
+        wanted = frozenset(units)
+        for path, entry in self.access.documents.tree(revision.commit, revision.paths).items():
+            file = _parse_path(revision.paths, path)
+            if file and file.unit in wanted and not file.name:
+                files[file.role][file.unit] = StoredFile(Origin(revision.commit, path), entry.oid)
+        return files
 
     def observed(self, revision: Revision, unit: str, containing: bytes = b"") -> ObservedUnit | None:
         """Return a unit's observed document, like `read`."""

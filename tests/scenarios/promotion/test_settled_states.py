@@ -83,7 +83,7 @@ def test_a_state_keeps_its_last_attestations_until_a_receipt_changes(world, spec
     attest(world, "review", "fail")
     with serve_origin(world) as server:
         listed = states(world, cwd=shallow_clone(world, server))
-        assert server.round_trips == 2
+        assert server.round_trips() == 2
     assert [(results(state), bool(state["endedAt"])) for state in listed] == [
         ({"qa": "pending", "review": "fail"}, False),
         ({"qa": "pass", "review": "pass"}, True),
