@@ -115,7 +115,8 @@ class _Planner:
             exit_hints=self._exits(units),
             tree=self.invocation.workspace.objects.resolve(commit, "^{tree}"),
             graph=prepared.graph,
-            state_changes=_changes_state(survey),
+            state_changes=_changes_state(survey)
+            or (not self.invocation.workspace.is_local and _changes_settled(survey)),
             project=project_digest(self.invocation.workspace),
         )
 
@@ -166,6 +167,17 @@ def _changes_state(survey: Survey) -> bool:
             if changed_without_running(recorded, desired_document(facts, prepared.units[name], resolution, recorded)):
                 return True
     return bool(ledger.renames or ledger.holds) or any(written_documents(ledger))
+
+
+def _changes_settled(survey: Survey) -> bool:
+    """Return whether a reconcile would record a new source commit or settle the environment."""
+    if not survey.prepared.can_settle:
+        return False
+    stored = survey.snapshot.environment_record
+    if stored is None or stored.source_commit != survey.prepared.source.commit:
+        return True
+    is_current = all(resolution.standing is DecisionStatus.CURRENT for resolution in survey.resolutions.values())
+    return is_current and survey.snapshot.settled is None
 
 
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:

@@ -79,6 +79,12 @@ class PreparedEnvironment(Struct, frozen=True):
         return {name: (unit.rendered.api_version, unit.rendered.kind) for name, unit in self.units.items()}
 
     @property
+    def can_settle(self) -> bool:
+        """Whether the source is a commit that declares attestations on the environment or a path from it."""
+        is_wanted = self.environment.attestations or self.rendered.project.paths_from(self.name)
+        return bool(is_wanted) and self.source.snapshot is None
+
+    @property
     def graph(self) -> UnitGraph:
         """The dependency graph, including producers in other environments."""
         edges = tuple(edge for name in self.order for edge in self._edges(name))

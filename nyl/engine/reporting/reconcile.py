@@ -271,9 +271,7 @@ class Conclusion(Struct, frozen=True, dict=True):
     @property
     def _settles(self) -> bool:
         """Whether this run maintains `settled`."""
-        prepared = self.prepared
-        is_wanted = prepared.environment.attestations or prepared.rendered.project.paths_from(prepared.name)
-        return bool(is_wanted) and not self.local and prepared.source.snapshot is None
+        return self.prepared.can_settle and not self.local
 
     def _is_current(self, name: str) -> bool:
         document = self.ledger.desired_of(name)

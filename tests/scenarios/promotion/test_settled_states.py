@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.faults.crashes import die_in
 from tests.support.worlds.ci_clones import serve_origin, shallow_clone
-from tests.support.worlds.declarations import command
+from tests.support.worlds.declarations import command, resource
 from tests.support.worlds.world import World
 
 ONE_REF = {"desiredRef": "refs/heads/state", "observedRef": "refs/heads/state", "path": "dev"}
@@ -36,8 +36,10 @@ def attest(world: World, name: str, result: str) -> None:
 def test_a_new_source_commit_is_one_desired_commit_that_keeps_since(world):
     first, observed = settled(deploy(world)), world.state()
     commit = world.commit()
+    assert world.plan().json["environments"]["dev"]["stateChanges"]
     world.reconcile()
     assert (settled(world), world.state()) == (first | {"sourceCommit": commit}, observed)
+    assert not world.plan().json["environments"]["dev"].get("stateChanges")
     before = world.state_refs()
     world.reconcile()
     assert world.state_refs() == before
@@ -139,3 +141,20 @@ def test_a_renamed_and_moved_unit_keeps_its_attestations(world):
     world.reconcile("-e", "test")
     assert results(states(world, "test")[0]) == {"qa": "pending", "review": "fail"}
     world.nyl("state", "check", "-e", "dev")
+
+
+def test_history_and_state_commands_cover_promotion_records(world):
+    route = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
+    world.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", route))
+    world.environment().environment("prod", source={"fromPromotion": {"path": "release"}}).unit("web")
+    world.initialise("dev", "prod").reconcile()
+    world.nyl("promote", "release")
+    world.reconcile("-e", "prod")
+    assert world.nyl("history", "-e", "prod").stdout.count("promotion 1") == 2
+    assert "desired/promotions/release.yaml" in world.nyl("state", "show", "-e", "prod").stdout
+    world.nyl("state", "check", "-e", "prod")
+    edited = world.clone("edited", "--branch=nyl/prod/desired")
+    world.git("mv", "desired/promotions/release.yaml", "desired/promotions/other.yaml", cwd=edited)
+    world.git("commit", "-qm", "Rename a record", cwd=edited)
+    world.git("push", "-q", cwd=edited)
+    assert "does not match its file name" in world.report("state", "check", "-e", "prod", exits=1).stdout
