@@ -2,13 +2,12 @@
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.support.actions.act import Act
 from tests.support.actions.events import pull_request, push
-from tests.support.servers.gitea import serve_gitea
+from tests.support.servers.gitea import Gitea, serve_gitea
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import serve_github
 from tests.support.worlds.world import World
@@ -46,27 +45,35 @@ def deployed(world: World, name: str) -> str:
     return state["resources"][0]["instances"][0]["attributes"]["input"]["value"]
 
 
+@pytest.fixture(scope="module")
+def gitea() -> Iterator[Gitea]:
+    with serve_gitea() as server:
+        yield server
+
+
 @pytest.fixture
-def act(tmp_path: Path) -> Iterator[Act]:
-    """A deployed producer and consumer in staging, an uncommitted change to both, and an empty production."""
-    with serve_gitea() as gitea, serve_github() as api:
-        world = World(tmp_path)
-        for name in ("staging", "production"):
-            world.environment(name, unitSelector={"matchLabels": {"in": name}})
-        reference = {"fromUnit": {"unit": "network", "output": "value"}}
-        declare(world, "network", "old")
-        declare(world, "database", reference)
-        world.nyl("init", "--github")
-        world.initialise("staging", "production").reconcile("-e", "staging")
-        world.git("remote", "set-url", "origin", f"{gitea.url}/acme/shop")
-        world.git("config", "--global", f"http.{gitea.url}/.extraheader", f"Authorization: token {gitea.write_token}")
-        world.git("push", f"{gitea.url}/acme/shop", "--all", cwd=world.origin)
-        declare(world, "network", "new")
-        declare(world, "database", reference, "-large")
+def act(world: World, gitea: Gitea) -> Iterator[Act]:
+    with serve_github() as api:
         yield Act(world, gitea, api)
 
 
+def change_staging(act: Act) -> None:
+    """Deploy a producer and a consumer to staging, then change both without committing. Production is empty."""
+    world = act.world
+    for name in ("staging", "production"):
+        world.environment(name, unitSelector={"matchLabels": {"in": name}})
+    reference = {"fromUnit": {"unit": "network", "output": "value"}}
+    declare(world, "network", "old")
+    declare(world, "database", reference)
+    world.nyl("init", "--github")
+    world.initialise("staging", "production").reconcile("-e", "staging")
+    act.move_origin()
+    declare(world, "network", "new")
+    declare(world, "database", reference, "-large")
+
+
 def test_a_merge_applies_the_plan_from_the_pull_request(act: Act) -> None:
+    change_staging(act)
     world, api = act.world, act.api
     base, head = world.git("rev-parse", "HEAD"), world.commit(push=False)
     trial, merge = (
@@ -90,6 +97,7 @@ def test_a_merge_applies_the_plan_from_the_pull_request(act: Act) -> None:
 
 
 def test_a_change_between_plan_and_gate_applies_nothing_and_stops_later_stages(act: Act) -> None:
+    change_staging(act)
     world, merge = act.world, act.world.commit()
     act.api.pulls = [Pull(merge_sha=merge, state="closed")]
     state = world.tmp / "network.tfstate"

@@ -1,7 +1,7 @@
 """Run generated workflows with act on this machine. Third-party actions are replaced by local scripts.
 
-act does not enforce gates or `permissions`. Instead, plan jobs get a read-only Git token, and `at_gate` runs in the
-interval between the plan and the gated job.
+act does not enforce gates or `permissions`. Instead, plan jobs get a read-only Git token, and `at_gate` runs at the
+start of the gated job.
 """
 
 import json
@@ -20,7 +20,10 @@ from tests.support.worlds.world import World
 
 _SCRIPTS = {
     "actions/checkout": """
-        case $GITHUB_JOB in apply | operate) token=$WRITE_TOKEN ;; *) token=$READ_TOKEN ;; esac
+        case $GITHUB_JOB in
+          apply | operate | promote) token=$WRITE_TOKEN && (eval "$AT_GATE") ;;
+          *) token=$READ_TOKEN ;;
+        esac
         git init -q . && git remote add origin "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
         git config -f "$RUNNER_TEMP/auth" "http.$GITHUB_SERVER_URL/.extraheader" "Authorization: token $token"
         git config "includeIf.gitdir:$PWD/.git.path" "$RUNNER_TEMP/auth"
@@ -31,7 +34,6 @@ _SCRIPTS = {
     "actions/cache": 'mkdir -p "${{ inputs.path }}/bin" && ln -s "$CACHED_NYL" "${{ inputs.path }}/bin/nyl"',
     "actions/upload-artifact": """
         mkdir -p "$ARTIFACTS/${{ inputs.name }}" && cp "${{ inputs.path }}" "$ARTIFACTS/${{ inputs.name }}"
-        eval "$AT_GATE"
     """,
     "actions/download-artifact": 'cp -r "$ARTIFACTS/${{ inputs.name }}" "${{ inputs.path }}"',
     "opentofu/setup-opentofu": 'dirname "$TOFU" >> "$GITHUB_PATH"',
@@ -45,6 +47,14 @@ class Act:
     world: World
     gitea: Gitea
     api: GitHubServer
+
+    def move_origin(self) -> None:
+        """Copy the world's remote to an empty Gitea repository, and use that as `origin`."""
+        self.gitea.reset()
+        git, url = self.world.git, self.gitea.url
+        git("remote", "set-url", "origin", f"{url}/acme/shop")
+        git("config", "--global", f"http.{url}/.extraheader", f"Authorization: token {self.gitea.write_token}")
+        git("push", f"{url}/acme/shop", "--all", cwd=self.world.origin)
 
     def run(self, workflow: str, event: Event, *, exits: int = 0, at_gate: str = "") -> str:
         """Run a workflow and return its log."""
@@ -76,6 +86,7 @@ class Act:
         ]
         environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text()) | {
             "PATH": "/usr/bin:/bin",
+            "GOGC": "800",
             "ACT_DISABLE_VERSION_CHECK": "1",
             "DOCKER_HOST": f"unix://{tmp}/none.sock",
         }

@@ -28,8 +28,14 @@ OFFLINE_MODE = true
 DISABLE_SSH = true
 [database]
 DB_TYPE = sqlite3
+SQLITE_JOURNAL_MODE = MEMORY
+[indexer]
+ISSUE_INDEXER_TYPE = db
+[queue]
+TYPE = channel
 [security]
 INSTALL_LOCK = true
+PASSWORD_HASH_ALGO = pbkdf2_v1
 [cron.update_checker]
 ENABLED = false
 [actions]
@@ -44,6 +50,20 @@ class Gitea:
     url: str
     read_token: str
     write_token: str
+    directory: Path
+
+    def reset(self) -> None:
+        """Wait for the server, and replace `acme/shop` with an empty repository."""
+        with requests.Session() as session:
+            session.trust_env = False
+            session.headers["Authorization"] = f"token {self.write_token}"
+            retry = Retrying(stop=stop_after_delay(90), wait=wait_fixed(0.1))
+            retry(session.delete, f"{self.url}/api/v1/repos/acme/shop")
+            repository = {"name": "shop", "private": True, "default_branch": "main"}
+            session.post(f"{self.url}/api/v1/user/repos", json=repository).raise_for_status()
+        # Each hook starts Gitea again. Keep only pre-receive, which checks permissions.
+        for hook in ("update", "post-receive"):
+            (self.directory / "data/gitea-repositories/acme/shop.git/hooks" / hook).unlink()
 
 
 @contextmanager
@@ -58,7 +78,7 @@ def serve_gitea() -> Iterator[Gitea]:
         for path in (directory, configuration):
             os.chown(path, user.pw_uid, -1)
         command = [shutil.copy(tool("gitea"), directory), "-c", configuration]
-        environ = {"HOME": directory, "USER": user.pw_name, "PATH": os.defpath}
+        environ = {"HOME": directory, "USER": user.pw_name, "PATH": os.defpath, "GOGC": "800"}
         options: dict[str, Any] = {"user": user.pw_uid, "cwd": directory, "env": environ}
 
         def run(arguments: str) -> str:
@@ -68,19 +88,9 @@ def serve_gitea() -> Iterator[Gitea]:
         run("admin user create --username acme --random-password --email acme@example.com --must-change-password=false")
         token = "admin user generate-access-token -u acme --raw"
         read, write = run(f"{token} -t read --scopes read:repository"), run(f"{token} -t write --scopes all")
-        server = Gitea(f"http://127.0.0.1:{port}", read, write)
+        server = Gitea(f"http://127.0.0.1:{port}", read, write, Path(directory))
         with subprocess.Popen([*command, "web"], stdout=subprocess.DEVNULL, **options) as process:
             try:
-                _create_repository(server)
                 yield server
             finally:
                 process.kill()
-
-
-def _create_repository(server: Gitea) -> None:
-    with requests.Session() as session:
-        session.trust_env = False
-        session.headers["Authorization"] = f"token {server.write_token}"
-        Retrying(stop=stop_after_delay(90), wait=wait_fixed(0.1))(session.get, f"{server.url}/api/v1/version")
-        repository = {"name": "shop", "private": True, "default_branch": "main"}
-        session.post(f"{server.url}/api/v1/user/repos", json=repository).raise_for_status()
