@@ -4,7 +4,7 @@ branding: {icon: git-merge, color: blue}
 
 inputs:
   command:
-    description: "The command to run: `plan`, `reconcile`, `verify`, `status`, `validate` or `teardown`."
+    description: "The command to run: `plan`, `reconcile`, `verify`, `status`, `validate`, `teardown`, `attest` or `promote`."
     default: plan
   environment:
     description: Environment names, separated by spaces, newlines or commas.
@@ -78,13 +78,22 @@ inputs:
       The deployment order for `validate`, one stage per line: environment names, name patterns or `key=value` labels.
       `*` stands for all other environments.
     default: ""
+  path:
+    description: The name of the PromotionPath for `promote`.
+    default: ""
+  revision:
+    description: The source commit to `promote` (`--revision`), or the tested commit to `attest` (`--expect-revision`).
+    default: ""
+  reason:
+    description: The reason that `attest` or `promote` records. May have several lines.
+    default: ""
 
 outputs:
   exit-code:
     description: The command's exit code.
     value: ${{ steps.run.outputs.exit-code }}
   result:
-    description: "The outcome: `clean`, `changes` (the plan has changes), `waiting`, `failed`, `uncertain` or `error`."
+    description: "The outcome: `clean`, `changes` (a plan or dry run has changes), `waiting`, `failed`, `uncertain` or `error`."
     value: ${{ steps.run.outputs.result }}
   report:
     description: The path to the JSON report.
@@ -101,12 +110,24 @@ outputs:
   environments:
     description: The report's environments as a JSON list, in dependency order.
     value: ${{ steps.run.outputs.environments }}
+  merge-environments:
+    description: For `validate`, the `environments` that a merge deploys. Omits those whose source is promoted.
+    value: ${{ steps.run.outputs.merge-environments }}
   stages:
     description: With the `stages` input, a JSON list of stages. Each is a list of environments that can run in parallel.
     value: ${{ steps.run.outputs.stages }}
   up-to-date:
     description: "`true` if `plan` found no changes to apply or record and no waiting units, otherwise `false`."
     value: ${{ steps.run.outputs.up-to-date }}
+  target:
+    description: For `promote`, the path's target environment.
+    value: ${{ steps.run.outputs.target }}
+  state-revision:
+    description: For `promote`, the selected state's desired commit, for use with `--state-revision`.
+    value: ${{ steps.run.outputs.state-revision }}
+  sequence:
+    description: For `promote`, the record's sequence number, for use with `--expect-sequence`.
+    value: ${{ steps.run.outputs.sequence }}
 
 runs:
   using: composite
@@ -191,4 +212,7 @@ runs:
         NYL_ACTION_PLAN_FILE: ${{ inputs.plan-file }}
         NYL_ACTION_APPROVE_PLAN: ${{ inputs.approve-plan }}
         NYL_ACTION_STAGES: ${{ inputs.stages }}
+        NYL_ACTION_PATH: ${{ inputs.path }}
+        NYL_ACTION_REVISION: ${{ inputs.revision }}
+        NYL_ACTION_REASON: ${{ inputs.reason }}
       run: exec "$RUNNER_TEMP/nyl-program/nyl" action run 2>&1

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
+from nyl.core.structs import replace
 from nyl.engine.model.results import Action, ReportKind
 
 _CODES = {code.value: code for code in Code}
@@ -20,13 +21,17 @@ class WrittenReport(Struct, frozen=True):
     """Change digests by `<environment>/<unit>`."""
     runs: tuple[str, ...] = ()
     would_change: bool = False
-    """Whether a plan has changes."""
+    """Whether a plan or a dry run has changes."""
     diagnostics: tuple[Diagnostic, ...] = ()
     environments: tuple[str, ...] = ()
     up_to_date: bool = False
     """Whether a plan succeeded and leaves no work for a reconcile."""
     unplanned: tuple[str, ...] = ()
     """The units that would run but could not be planned."""
+    target: str = ""
+    """promote: the target environment. This and the next two fields are empty if the promotion was rejected."""
+    state_revision: str = ""
+    sequence: str = ""
 
 
 def written_report(document: Mapping[str, Any]) -> WrittenReport:
@@ -37,7 +42,7 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         for name, section in sections.items()
         for unit in section["unitOrder"]
     ]
-    return WrittenReport(
+    report = WrittenReport(
         {address: unit["changeDigest"] for address, unit in units if "changeDigest" in unit},
         tuple(section["run"] for section in sections.values() if "run" in section),
         any(unit.get("action") in _CHANGING for _, unit in units),
@@ -47,6 +52,15 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         and all(unit["action"] == Action.NONE for _, unit in units)
         and not any(section.get("stateChanges") for section in sections.values()),
         tuple(address for address, unit in units if "planError" in unit and not unit.get("mayRun")),
+    )
+    if document.get("operation") != "promote" or not (record := document["details"].get("record")):
+        return report
+    return replace(
+        report,
+        would_change=document["details"]["outcome"] == "would-promote",
+        target=report.environments[0],
+        state_revision=record["from"]["desiredCommit"],
+        sequence=str(record["sequence"]),
     )
 
 

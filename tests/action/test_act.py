@@ -1,12 +1,15 @@
 """The generated workflows under act, with Gitea as the Git host and real OpenTofu."""
 
 import json
+import shlex
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
+import yaml
 
 from tests.support.actions.act import Act
-from tests.support.actions.events import pull_request, push
+from tests.support.actions.events import pull_request, push, workflow_dispatch
 from tests.support.servers.gitea import Gitea, serve_gitea
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import serve_github
@@ -109,3 +112,34 @@ def test_a_change_between_plan_and_gate_applies_nothing_and_stops_later_stages(a
     comparison, result = act.api.comments
     assert "This plan differs from the plan in #7" in comparison.body
     assert "awaiting" in result.body
+
+
+def test_the_gate_promotes_only_the_reviewed_state_and_checks_its_evidence_again(promoting: World, act: Act) -> None:
+    world, attest = promoting, "attest -e dev --name qa --result"
+
+    def as_developer(script: str) -> str:
+        variables = (f"{name}={value}" for name, value in world.environ.items())
+        return shlex.join(["env", "-i", *variables, "sh", "-ec", f"cd '{world.root}'; {script}"])
+
+    def production(path: str) -> Any:
+        world.git("fetch", "origin", "nyl/production/desired")
+        return yaml.safe_load(world.git("show", f"FETCH_HEAD:desired/{path}.yaml"))
+
+    world.nyl("init", "--github")
+    reviewed = world.initialise("dev", "production").git("rev-parse", "HEAD")
+    world.reconcile()
+    world.nyl(*attest.split(), "pass")
+    newer = world.unit("app", script="echo version two").commit()
+    act.move_origin()
+    act.api.review("mona", "production")
+    event = workflow_dispatch(newer, path="release", reason='Ship "$(it)"\n--dry-run')
+
+    act.run("promote", event, at_gate=as_developer(f"nyl reconcile -e dev; nyl {attest} pass"))
+    record = production("promotions/release")
+    assert (record["sourceCommit"], record["requested"]["by"]) == (reviewed, ["mona"])
+    assert record["requested"]["reason"] == event.payload["inputs"]["reason"]
+    assert production("environment")["appliedPromotionSequence"] == 1
+
+    log = act.run("promote", event, at_gate=as_developer(f"nyl {attest} fail"), exits=1)
+    assert log.index("Promote to production") < log.index("NYL-PROMOTE-NO-EVIDENCE")
+    assert production("promotions/release") == record

@@ -15,7 +15,7 @@ from tests.support.tools import tool
 from tests.support.worlds.world import World
 
 FILES = sorted((ACTION / "workflows").iterdir())
-WRITERS = {"nyl-deploy.apply", "nyl-operate.operate", "nyl-verify.verify"}
+WRITERS = {"nyl-deploy.apply", "nyl-operate.operate", "nyl-promote.promote", "nyl-verify.verify"}
 
 
 def documents() -> Iterator[tuple[str, dict[str, Any]]]:
@@ -51,7 +51,7 @@ def test_each_job_has_the_permissions_that_it_needs_and_no_more() -> None:
     assert all(document["permissions"] == {} for _, document in documents())
     for name, told in jobs().items():
         wanted = {"contents": "write" if name in WRITERS else "read"}
-        if not name.endswith(".environments"):
+        if not name.endswith((".environments", ".preview")):
             wanted["id-token"] = "write"
             [setup] = steps(told, "./.github/actions/nyl-setup")
             assert setup["with"]["access"] == ("write" if "environment" in told else "read")

@@ -12,7 +12,7 @@ import pytest
 from nyl.github.marker import marked_body
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from tests.action.conftest import Runners
-from tests.support.actions.events import Event, pull_request, push, schedule, workflow_dispatch
+from tests.support.actions.events import Event, merge_group, pull_request, push, schedule, workflow_dispatch
 from tests.support.actions.runner import ACTION
 from tests.support.actions.steps import Inputs, StepRun, StepsRun, nothing
 from tests.support.environment import nyl_executable
@@ -38,10 +38,15 @@ def job(world: World, runner: Runners) -> Jobs:
 
     artifacts = {"actions/upload-artifact": upload, "actions/download-artifact": download}
 
-    def run(name: str, event: Event, api: str | None = None, **contexts: Any) -> StepsRun:
+    def run(name: str, event: Event, api: str | None = None, attempt: int = 1, **contexts: Any) -> StepsRun:
         workflow, _, told = name.partition(".")
         made = runner(
-            event, api=api, actions={LOCAL_ACTION: ACTION}, stand_ins=artifacts, machine={"PATH": path_without_nyl()}
+            event,
+            api=api,
+            attempt=attempt,
+            actions={LOCAL_ACTION: ACTION},
+            stand_ins=artifacts,
+            machine={"PATH": path_without_nyl()},
         )
         return made.run_job(ACTION / "workflows" / f"nyl-{workflow}.yml", told, **contexts)
 
@@ -78,7 +83,9 @@ def test_a_workflow_fails_if_it_has_too_few_stage_jobs(world: World, job: Jobs) 
     assert named(run, "Check the number of stages").code == 1
 
 
-@pytest.mark.parametrize("first", ["reconcile.environments", "deploy.plan", "operate.operate", "verify.environments"])
+@pytest.mark.parametrize(
+    "first", ["reconcile.environments", "deploy.plan", "operate.operate", "promote.preview", "verify.environments"]
+)
 def test_a_branch_of_work_is_never_reconciled(job: Jobs, first: str) -> None:
     event = workflow_dispatch("0" * 40, ref="refs/heads/work")
     assert not job(first, event, inputs={"environment": "dev", "teardown": "false"}).steps
@@ -164,6 +171,45 @@ def test_drift_fails_the_daily_run(world: World, job: Jobs) -> None:
     assert (run.failed, named(run, "Verify").code) == (True, 3), run.text
     assert any("db" in each.data for each in named(run, "Verify").log.commands if each.name in ("error", "warning"))
     assert world.stored("observed/units/db/observations/drift.yaml")
+
+
+def test_other_workflows_pass_before_the_first_promotion(promoting: World, job: Jobs) -> None:
+    sha = promoting.initialise("dev", "production").git("rev-parse", "HEAD")
+    assert job("reconcile.environments", push(sha)).outputs == {"stages": '[["dev"]]'}
+    plan = job("plan.plan", merge_group(sha))
+    assert (plan.failed, named(plan, "Plan").outputs["environments"]) == (False, '["dev"]')
+    verify = job("verify.verify", schedule(sha), matrix={"environment": "production"})
+    assert not verify.failed, verify.text
+
+
+def test_a_rerun_deploys_a_promotion_whose_reconcile_failed(promoting: World, runner: Runners, job: Jobs) -> None:
+    world, reason = promoting, f"{HOSTILE}\n--dry-run\n::error::<img src=x>"
+    sha = world.initialise("dev", "production").git("rev-parse", "HEAD")
+    world.reconcile()
+    event, inputs = workflow_dispatch(sha), {"path": "release", "revision": sha[:12], "reason": reason}
+    untested = job("promote.preview", event, inputs=inputs)
+    assert (untested.failed, "NYL-PROMOTE-NO-EVIDENCE" in untested.step("preview").summary) == (True, True)
+    attest = runner(event).run_action(
+        command="attest", environment="dev", revision=sha, reason=reason, args="--name=qa\n--result=pass"
+    )
+    assert (attest.failed, "`qa`" in attest.step("run").summary) == (False, True), attest.text
+
+    preview = job("promote.preview", event, inputs=inputs)
+    assert preview.outputs == {"target": "production", "state-revision": world.state("desired"), "sequence": "1"}
+    assert preview.step("preview").outputs["result"] == "changes"
+    assert sha[:7] in preview.step("preview").summary
+    assert not attest.step("run").log.annotations("error") + preview.step("preview").log.annotations("error")
+
+    needs = {"preview": {"outputs": preview.outputs}}
+    (world.tmp / "outage").touch()
+    assert named(job("promote.promote", event, inputs=inputs, needs=needs), "Reconcile").code == 3
+    (world.tmp / "outage").unlink()
+    assert job("promote.preview", event, attempt=2, inputs=inputs).outputs == preview.outputs
+    rerun = job("promote.promote", event, attempt=2, inputs=inputs, needs=needs)
+    assert not rerun.failed, rerun.text
+    record = world.stored("desired/promotions/release.yaml", "desired", "production")
+    assert (record["sequence"], record["requested"]["reason"]) == (1, reason)
+    assert not list(world.tmp.rglob("pwned"))
 
 
 def operating(operation: str, unit: str = "") -> dict[str, str]:

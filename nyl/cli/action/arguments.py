@@ -12,7 +12,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.model.plan_file import read_report_file
 from nyl.engine.model.results import Action
 
-WRITING = (Operation.RECONCILE, Operation.TEARDOWN, Operation.VERIFY)
+WRITING = (Operation.RECONCILE, Operation.TEARDOWN, Operation.VERIFY, Operation.ATTEST, Operation.PROMOTE)
 """Commands that may commit and therefore need an author."""
 
 _LONGEST_KEY = 120
@@ -34,6 +34,7 @@ class ReportFiles(Struct, frozen=True):
 def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -> tuple[str, ...]:
     """Return nyl's arguments. Only the `args` input can add options, and its --author overrides `author`."""
     previews = inputs.operation is Operation.PLAN and inputs.preview and "--teardown" not in inputs.arguments
+    revision_option = "--expect-revision" if inputs.operation is Operation.ATTEST else "--revision"
     return (
         inputs.operation.value,
         *(f"--environment={name}" for name in inputs.environments),
@@ -44,11 +45,14 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
         *(f"--allow-teardown-of={unit}" for unit in inputs.allow_teardown_of),
         *(["--preview"] if previews else []),
         *([f"--plan={inputs.plan_file}"] if inputs.plan_file else []),
+        *([f"{revision_option}={inputs.revision}"] if inputs.revision else []),
+        *([f"--reason={inputs.reason}"] if inputs.reason else []),
         *([f"--author={author}"] if author and not _has_author(inputs.arguments) else []),
         f"--report=json:{files.json}",
         f"--report=markdown:{files.markdown}",
         f"--report=summary:{files.summary}",
         *inputs.arguments,
+        *(["--", inputs.path] if inputs.path else []),
     )
 
 
@@ -84,7 +88,8 @@ def comment_key(inputs: ActionInputs) -> str:
     if inputs.comment_key:
         return inputs.comment_key
     folder = [] if inputs.working_directory == "." else [inputs.working_directory]
-    key = " ".join([inputs.operation.value, *inputs.environments, *inputs.selectors, *inputs.groups, *folder])
+    selection = [inputs.path] if inputs.path else [*inputs.environments, *inputs.selectors, *inputs.groups]
+    key = " ".join([inputs.operation.value, *selection, *folder])
     return key if len(key) <= _LONGEST_KEY else f"{key[:_LONGEST_KEY]}#{_digest(key)}"
 
 

@@ -26,6 +26,8 @@ class Operation(StrEnum):
     STATUS = "status"
     VALIDATE = "validate"
     TEARDOWN = "teardown"
+    ATTEST = "attest"
+    PROMOTE = "promote"
 
 
 class CommentMode(StrEnum):
@@ -64,6 +66,9 @@ class ActionInputs:
     approve_plan: bool = False
     stages: tuple[str, ...] = ()
     fail_on_unplanned: bool = False
+    path: str = ""
+    revision: str = ""
+    reason: str = ""
 
 
 def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
@@ -90,6 +95,9 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         approve_plan=reader.flag("approve-plan", False),
         stages=reader.lines("stages"),
         fail_on_unplanned=reader.flag("fail-on-unplanned", False),
+        path=reader.text("path"),
+        revision=reader.text("revision"),
+        reason=reader.text("reason"),
     )
     _check(inputs, reader.problems)
     reader.problems.raise_any()
@@ -127,24 +135,34 @@ class _Reader(Struct, frozen=True):
 def _check(inputs: ActionInputs, problems: Problems) -> None:
     """Reject conflicting inputs instead of silently ignoring them."""
     operation = inputs.operation
-    for name, value, supported in (
+    for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
         ("plan-file", inputs.plan_file, Operation.RECONCILE),
         ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
         ("compare", inputs.compare, Operation.PLAN),
         ("stages", inputs.stages, Operation.VALIDATE),
+        ("approve", inputs.approve, Operation.RECONCILE, Operation.TEARDOWN),
+        ("path", inputs.path, Operation.PROMOTE),
+        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE),
+        ("reason", inputs.reason, Operation.ATTEST, Operation.PROMOTE),
     ):
-        if value and operation is not supported:
-            problems.add(_misplaced(name, operation, supported.value))
+        if value and operation not in supported:
+            problems.add(_misplaced(name, operation, " and ".join(supported)))
     if inputs.approve_plan and not inputs.plan_file:
         problems.add(_invalid("The input approve-plan requires plan-file.", "set `plan-file` to a plan step's report"))
-    if inputs.approve and operation not in (Operation.RECONCILE, Operation.TEARDOWN):
-        problems.add(_misplaced("approve", operation, "reconcile and teardown"))
-    if operation is Operation.TEARDOWN and (len(inputs.environments) != 1 or inputs.selectors or inputs.groups):
+    selects_many = inputs.selectors or inputs.groups
+    if operation is Operation.PROMOTE and (not inputs.path or inputs.environments or selects_many):
         problems.add(
             _invalid(
-                "The command teardown takes exactly one environment.",
+                "The command promote takes a path, which determines the environments.",
+                "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`",
+            )
+        )
+    if operation in (Operation.TEARDOWN, Operation.ATTEST) and (len(inputs.environments) != 1 or selects_many):
+        problems.add(
+            _invalid(
+                f"The command {operation.value} takes exactly one environment.",
                 "set the `environment` input to one name, and remove `selector` and `group`",
             )
         )

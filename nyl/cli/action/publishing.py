@@ -39,6 +39,7 @@ class _StepReport(Struct, frozen=True):
     summary: str
     stages: list[list[str]] | None = None
     comments: bool = True
+    merge_environments: list[str] | None = None
 
 
 def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surroundings) -> Exit:
@@ -47,10 +48,12 @@ def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surrou
     document = _read(files.json)
     report = written_report(document) if document else WrittenReport()
     step = _StepReport(exit, report, _text(files.markdown) or bare, _text(files.summary) or bare)
-    if inputs.stages and exit is Exit.OK:
-        from nyl.cli.action.stages import project_stages
+    if inputs.operation is Operation.VALIDATE and exit is Exit.OK:
+        from nyl.cli.action.stages import merge_environments, project_stages
 
-        step = replace(step, stages=project_stages(inputs.stages, step.report.environments, around))
+        names = merge_environments(step.report.environments, around)
+        stages = project_stages(inputs.stages, names or (), around) if inputs.stages else None
+        step = replace(step, merge_environments=names, stages=stages)
     if inputs.operation is Operation.PLAN and document:
         step = _record_or_compare(inputs, step, plan_record(document), around)
     checks_unplanned = inputs.fail_on_unplanned and exit in (Exit.OK, Exit.WAITING)
@@ -135,8 +138,12 @@ def _write_outputs(step: _StepReport, files: ReportFiles | None, environ: Mappin
         "digests": json.dumps(step.report.digests, sort_keys=True),
         "run": "\n".join(step.report.runs),
         "environments": json.dumps(step.report.environments),
+        "merge-environments": "" if step.merge_environments is None else json.dumps(step.merge_environments),
         "stages": "" if step.stages is None else json.dumps(step.stages),
         "up-to-date": json.dumps(step.report.up_to_date),
+        "target": step.report.target,
+        "state-revision": step.report.state_revision,
+        "sequence": step.report.sequence,
     }
     try:
         write_outputs(Path(path), outputs)

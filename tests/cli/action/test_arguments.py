@@ -49,6 +49,11 @@ REPORTS = ("--report=json:/r/report.json", "--report=markdown:/r/report.md", "--
             ("plan", "--environment=$(touch pwned)", *REPORTS, "--unit", "a b; c"),
         ),
         (ActionInputs(Operation.PLAN, arguments=("--teardown",)), None, ("plan", *REPORTS, "--teardown")),
+        (
+            ActionInputs(Operation.PROMOTE, path="--help", revision="c", reason="a\n--b"),
+            None,
+            ("promote", "--revision=c", "--reason=a\n--b", *REPORTS, "--", "--help"),
+        ),
     ],
 )
 def test_inputs_become_a_command_line(inputs: ActionInputs, author: str | None, expected: tuple[str, ...]) -> None:

@@ -7,6 +7,7 @@ out. Nothing of nyl is replaced.
 
 import json
 import os
+import shutil
 import subprocess
 import uuid
 from collections.abc import Callable, Mapping
@@ -19,7 +20,7 @@ import yaml
 from tests.support.actions.events import Event
 from tests.support.actions.expressions import Contexts, Status
 from tests.support.actions.files import RunnerFiles
-from tests.support.actions.steps import STAND_INS, Inputs, StandIn, StepRun, StepsRun
+from tests.support.actions.steps import STAND_INS, Inputs, StandIn, StepRun, StepsRun, nothing
 
 SECONDS = 120.0
 ACTION = Path(__file__).parents[3]
@@ -151,6 +152,8 @@ class ActionsRunner:
         return {"github": github, "runner": runner}
 
     def _composite(self, folder: Path, given: Inputs, env: Mapping[str, str], values: Mapping[str, Any]) -> StepsRun:
+        if folder == ACTION and self.stand_ins["actions/cache"] is not nothing:
+            folder = self._action_without_sources()
         document = _load(next(each for each in (folder / "action.yml", folder / "action.yaml") if each.exists()))
         declared: Mapping[str, Any] = document.get("inputs", {})
         unknown = set(given) - set(declared)
@@ -165,6 +168,14 @@ class ActionsRunner:
         outputs = {name: each["value"] for name, each in document.get("outputs", {}).items()}
         scope.run.outputs = _filled(outputs, scope.contexts())
         return scope.run
+
+    def _action_without_sources(self) -> Path:
+        """Copy the files that a cached action needs, so that each step need not hash the whole repository."""
+        directory = self.temp / "action"
+        (directory / "scripts").mkdir(parents=True, exist_ok=True)
+        for name in ("action.yml", "scripts/action_digest.py"):
+            shutil.copy(ACTION / name, directory / name)
+        return directory
 
     def _step(self, step: Mapping[str, Any], scope: _Scope) -> None:
         contexts = scope.contexts()
@@ -238,7 +249,7 @@ class ActionsRunner:
 
 def _load(file: Path) -> dict[str, Any]:
     # Every scalar stays a text, as `on` must.
-    document = yaml.load(file.read_text(encoding="utf-8"), yaml.BaseLoader)
+    document = yaml.load(file.read_text(encoding="utf-8"), yaml.CBaseLoader)
     assert isinstance(document, dict)
     return document
 

@@ -23,6 +23,7 @@ jobs:
       matrix:
         # "" plans all environments in one job and one comment. If they need different credentials, list them:
         # [dev, staging, production]. Keep environments that depend on each other in one entry: "infra services".
+        # Environments with a promoted source are left out, because a merge does not change them.
         environment: [""]
     env:
       COMMENT_KEY: plan ${{ matrix.environment }}
@@ -60,11 +61,11 @@ jobs:
           summary: false
 
       - name: Plan
-        if: steps.project.outputs.environments != '[]'
+        if: steps.project.outputs.merge-environments != '[]'
         uses: ./.github/actions/nyl
         with:
           command: plan
           fail-on-unplanned: true
-          environment: ${{ matrix.environment || join(fromJSON(steps.project.outputs.environments), ' ') }}
+          environment: ${{ matrix.environment || join(fromJSON(steps.project.outputs.merge-environments), ' ') }}
           working-directory: ${{ env.PROJECT }}
           comment-key: ${{ env.COMMENT_KEY }}

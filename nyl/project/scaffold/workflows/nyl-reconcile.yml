@@ -11,7 +11,7 @@ permissions: {}
 env:
   PROJECT: . # the directory that contains nyl.toml
   # One stage per line: environment names, name patterns or labels. `*` stands for all other environments.
-  # An environment always runs after those that it depends on.
+  # An environment always runs after those that it depends on. Those with a promoted source are left to nyl-promote.
   STAGES: |
     dev development dev-* *-dev stage=dev stage=development
     *

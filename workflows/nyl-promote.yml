@@ -1,0 +1,1 @@
+../nyl/project/scaffold/workflows/nyl-promote.yml
