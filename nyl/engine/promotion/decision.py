@@ -155,15 +155,10 @@ def _no_evidence(search: Search) -> NylError:
     fix = f"choose a state from `nyl get states -e {source}`"
     if newest is not None:
         subject = f"State {newest.desired_commit[:12]} of {source} (source commit {newest.settled.source_commit[:12]})"
-        if search.requirements.level is EvidenceLevel.ATTESTED and not newest.declared:
-            return NylError(
-                Code.ATTESTATIONS_UNSUPPORTED,
-                f"{subject} declares no attestations, but PromotionPath {request.path} requires them.",
-                f"add `spec.attestations` to {source} or one of its units and reconcile, or use `evidence: published`",
-                location=search.path.location,
-            )
         message = f"{subject} does not qualify for {request.path}: {enumerated(search.missing(newest))}."
-        if newest.ended_at is None:
+        if search.requirements.level is EvidenceLevel.ATTESTED and not newest.declared:
+            fix = f"reconcile {source} at a commit that declares attestations, or {fix}"
+        elif newest.ended_at is None:
             fix = f"record passing results with `nyl verify` or `nyl attest`, wait for any soak time, or {fix}"
     elif request.state_revision is not None:
         message = f"Commit {request.state_revision} is not a settled state of {source}."

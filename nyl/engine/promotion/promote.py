@@ -1,7 +1,7 @@
 """`nyl promote`: copy a settled state's source commit and values into another environment's state."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -25,7 +25,8 @@ from nyl.engine.promotion.selectors import select_values
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.promotion.target_check import check_target
 from nyl.git.config import Identity
-from nyl.project.resources import Environment, PromotionPath
+from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
+from nyl.project.units import RenderedUnit
 from nyl.state.encoding import codec
 from nyl.state.model.changes import Landed
 from nyl.state.model.documents import Data
@@ -108,17 +109,35 @@ class _Promoter:
         store.check_project(snapshot)
         return SettledStates(store, snapshot)
 
+    @cached_property
+    def _source_units(self) -> Mapping[str, RenderedUnit] | None:
+        """The source's units at HEAD. None if they do not render, which must not prevent a rollback."""
+        project = self.workspace.worktree
+        try:
+            return project.render(project.environments[self.path.from_environment]).units
+        except NylError:
+            return None
+
+    def _check_attestable(self) -> None:
+        """Raise NYL-ATTESTATIONS-UNSUPPORTED if the source declares no attestations at HEAD."""
+        units_of = {self.path.from_environment: self._source_units}.get
+        for error in path_errors(self.workspace.worktree, {self._target.name}, units_of):
+            if error.diagnostic.code is Code.ATTESTATIONS_UNSUPPORTED:
+                raise error
+
     def _change(self, snapshot: StateSnapshot, requester: Approver, now: Instant) -> Change:
         workspace, request = self.workspace, self.request
         if request.revision is not None:
             request = replace(request, revision=_commit_id(workspace, request.revision))
         search = Search(self.path, request, self._source, snapshot.promotions, now)
+        if search.requirements.level is EvidenceLevel.ATTESTED:
+            self._check_attestable()
         promotion, previous = decide(search), _document(search.record)
         if promotion is None:
             return Change(details={"outcome": "unchanged", "record": previous, "previous": previous})
         for commit in dict.fromkeys((str(workspace.head), promotion.state.settled.source_commit)):
             check_allowed_source(workspace, self._target, commit)
-        record = _record(search, promotion, requester)
+        record = _record(search, promotion, requester, self._source_units or {})
         check_target(workspace, self._target, record, snapshot.promotions)
         if workspace.cancelled():
             raise operation_cancelled(self._target.name, _OPERATION)
@@ -146,7 +165,9 @@ def _commit_id(workspace: Workspace, revision: str) -> str:
         raise
 
 
-def _record(search: Search, promotion: Promotion, requester: Approver) -> PromotionRecord:
+def _record(
+    search: Search, promotion: Promotion, requester: Approver, units: Mapping[str, RenderedUnit]
+) -> PromotionRecord:
     path, request, state = search.path, search.request, promotion.state
     override, failed = EvidenceOverride(request.reason) if request.waives_evidence else None, failures(state)
     return PromotionRecord(
@@ -154,7 +175,7 @@ def _record(search: Search, promotion: Promotion, requester: Approver) -> Promot
         sequence=promotion.sequence,
         state=PromotedState(path.from_environment, state.run, state.desired_commit, state.observed_commit),
         source_commit=state.settled.source_commit,
-        values=select_values(path, state),
+        values=select_values(path, state, units),
         evidence=PromotionEvidence(search.requirements.level.value, recorded_evidence(state), override),
         ignored_attestations=tuple(entry for entry in request.ignored if (entry.scope, entry.name) in failed),
         rollback=promotion.rollback,

@@ -9,6 +9,7 @@ from nyl.core.diagnostics import NylError, Problems
 from nyl.core.pointers import get
 from nyl.engine.promotion.states import SettledState
 from nyl.project.resources import PromotionPath, ValueSelector
+from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit, Receipt
 from nyl.state.model.promotions import PromotedValue, PromotionRecord, ValueProducer
 
@@ -17,11 +18,19 @@ class _SelectorError(Exception):
     """A clause that explains why a selector has no value."""
 
 
-def select_values(path: PromotionPath, state: SettledState) -> dict[str, PromotedValue]:
-    """Return the path's values by name. Raises NYL-PROMOTION-INVALID for each selector without a value."""
+def select_values(
+    path: PromotionPath, state: SettledState, units: Mapping[str, RenderedUnit]
+) -> dict[str, PromotedValue]:
+    """Return the path's values by name. Raises NYL-PROMOTION-INVALID for each selector without a value.
+
+    `units` are the source's units at HEAD, which may mark an output as sensitive that an older state recorded.
+    """
     values, problems = {}, Problems()
     for name, selector in sorted(path.values.items()):
         try:
+            outputs = units[selector.unit].outputs if selector.unit in units else {}
+            if selector.output is not None and selector.output in outputs and outputs[selector.output].sensitive:
+                raise _SelectorError(f"output {selector.output} of unit {selector.unit} is sensitive at HEAD")
             values[name] = _select(selector, state)
         except _SelectorError as problem:
             problems.add(

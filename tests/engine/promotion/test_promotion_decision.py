@@ -88,7 +88,7 @@ def test_qualification(subject, requirements, missing):
         ("fail pass* pass", {}, "NYL-PROMOTE-NO-EVIDENCE"),
         ("pass", {"revision": "unknown"}, "NYL-PROMOTE-NO-EVIDENCE"),
         ("fail pending", {"waives_evidence": True}, "d1"),
-        ("undeclared", {}, "NYL-ATTESTATIONS-UNSUPPORTED"),
+        ("undeclared", {}, "NYL-PROMOTE-NO-EVIDENCE"),
         pytest.param("fail " * 99 + "pass", {}, "d99", id="last-searched"),
         pytest.param("fail " * 100 + "pass", {}, "NYL-PROMOTE-NO-EVIDENCE", id="too-old"),
         pytest.param("fail " * 100 + "pass", {"revision": "c50"}, "d100", id="any-age"),
@@ -117,7 +117,7 @@ def test_selectors_read_outputs_artifacts_and_inputs():
         "image": ValueSelector("web", artifact="image", pointer="/reference"),
         "tag": ValueSelector("web", input="/values/tags", pointer="/0"),
     }
-    values = select_values(replace(PATH, values=selectors), state("pass"))
+    values = select_values(replace(PATH, values=selectors), state("pass"), {})
     assert {name: promoted.value for name, promoted in values.items()} == {"port": None, "image": "app@1", "tag": 7}
 
 
@@ -132,4 +132,4 @@ def test_selectors_read_outputs_artifacts_and_inputs():
 )
 def test_a_selector_without_a_public_value_is_invalid(selector, problem):
     with pytest.raises(NylError, match=f"NYL-PROMOTION-INVALID.*{problem}"):
-        select_values(replace(PATH, values={"value": selector}), state("pass"))
+        select_values(replace(PATH, values={"value": selector}), state("pass"), {})

@@ -98,6 +98,22 @@ def test_a_missing_value_writes_nothing(pending, values):
     assert pending.state_refs() == before
 
 
+def test_an_output_that_became_sensitive_is_not_promoted(pending):
+    pending.unit("build", labels={"in": "dev"}, outputs={"image": {"type": "string", "sensitive": True}}).commit()
+    result = promote(pending, exits=1)
+    assert (result.codes, "app:v2" in result.stdout) == ({"NYL-PROMOTION-INVALID"}, False)
+
+
+def test_an_attested_path_needs_a_source_with_attestations(pending):
+    declare_path(pending, evidence="attested").environment("dev", unitSelector={"matchLabels": {"in": "dev"}}).commit()
+    assert promote(pending, exits=1).codes == {"NYL-ATTESTATIONS-UNSUPPORTED"}
+
+
+def test_a_broken_unit_at_head_does_not_prevent_a_promotion(pending):
+    pending.unit("build", labels={"in": "dev"}, arguments=["{{ values.undefined }}"]).commit()
+    assert promote(pending).json["details"]["outcome"] == "promoted"
+
+
 def test_the_requester_is_looked_up_for_the_target(pending):
     answer = json.dumps({"by": ["%s"], "source": "gate", "url": "https://ci.example/1"})
     pending.write("lookup.sh", f"#!/bin/sh\nprintf '{answer}' \"$NYL_ENVIRONMENT-owner\"\n")
