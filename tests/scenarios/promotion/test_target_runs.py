@@ -1,0 +1,107 @@
+"""A target runs from the commit and values of its promotion record."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.faults import crashes
+from tests.support.faults.gates import Gate, wait_until
+from tests.support.worlds import pipeline
+from tests.support.worlds.ci_clones import actions_checkout, serve_origin
+from tests.support.worlds.copies import copied
+from tests.support.worlds.pipeline import PATH, promote
+from tests.support.worlds.world import World
+
+STAGING = ("-e", "staging")
+
+
+@pytest.fixture
+def unpromoted(tmp_path: Path) -> World:
+    return copied(tmp_path, pipeline.settled)
+
+
+@pytest.fixture
+def pending(tmp_path: Path) -> World:
+    return copied(tmp_path, pipeline.pending)
+
+
+def applied(world: World) -> tuple[int | None, str]:
+    record = world.stored("desired/environment.yaml", "desired", "staging")
+    return record.get("appliedPromotionSequence"), record["sourceCommit"]
+
+
+def crash_in_slow_unit(world: World) -> None:
+    """Kill a hotfix run of staging, and break its lease."""
+    hotfix = world.unit("slow", labels={"in": "staging"}, script=crashes.waits(world), idempotent=True).commit()
+    crashes.kill(crashes.start_until(world, ["slow"], *STAGING, "--source", hotfix, "--unit", "slow"))
+    crashes.open_gate(world)
+    world.forget().nyl("lease", "break", *STAGING, "--reason", "killed")
+
+
+def test_a_missing_source_writes_nothing_and_other_environments_run(unpromoted: World) -> None:
+    before = unpromoted.state_refs()
+    for command in ("plan", "status", "reconcile"):
+        call = unpromoted.report(command, *STAGING, exits=2)
+        assert (call.codes, call.diagnostics[0]["fix"]) == ({"NYL-PROMOTION-MISSING"}, f"run `nyl promote {PATH}`")
+    unpromoted.nyl("verify", *STAGING)
+    assert unpromoted.state_refs() == before
+    pipeline.commit_version(unpromoted, "v2")
+    assert unpromoted.reconcile(*STAGING, "-e", "dev", exits=2).verdicts() == {"build": "executed"}
+
+
+def test_a_crashed_hotfix_is_recovered_without_a_record(unpromoted: World) -> None:
+    crash_in_slow_unit(unpromoted)
+    assert unpromoted.report("recover", *STAGING).json["details"]["recovered"] == ["slow"]
+    assert promote(unpromoted).json["details"]["outcome"] == "promoted"
+
+
+def test_a_shallow_checkout_plans_and_runs_the_promoted_commit(pending: World) -> None:
+    promoted, plan = pending.git("rev-parse", "HEAD^"), pending.tmp / "plan.json"
+    with serve_origin(pending) as server:
+        plan.write_text(pending.plan(*STAGING, "--base", "main", cwd=actions_checkout(pending, server)).stdout)
+        pending.reconcile(*STAGING, "--plan", plan, cwd=actions_checkout(pending, server))
+    assert (pending.ran(), applied(pending)) == (["deploy"], (1, promoted))
+
+
+def test_a_hotfix_lasts_one_run_and_its_units_need_permission_to_leave(pending: World) -> None:
+    promoted = pending.git("rev-parse", "HEAD^")
+    pending.unit("patch", labels={"in": "staging"}, teardown=["true"], deletionPolicy="Teardown")
+    hotfix = pipeline.commit_version(pending, "v1")
+    pending.reconcile(*STAGING, "--source", hotfix)
+    assert applied(pending) == (None, hotfix)
+    verdicts = pending.reconcile(*STAGING, exits=2).verdicts("staging")
+    assert (verdicts, applied(pending)) == ({"deploy": "current", "patch": "pending-teardown"}, (1, promoted))
+
+
+def test_a_new_record_is_a_change_even_if_no_unit_runs(pending: World) -> None:
+    promote(pending)
+    pending.reconcile(*STAGING)
+    commit = pipeline.release(pending, "v2")
+    promote(pending)
+    assert pending.plan(*STAGING).environment("staging")["stateChanges"]
+    pending.reconcile(*STAGING)
+    before = pending.state_refs()
+    pending.reconcile(*STAGING)
+    assert (pending.ran(), applied(pending), pending.state_refs()) == (["deploy"], (3, commit), before)
+
+
+@pytest.mark.parametrize("takes_over", [False, True])
+def test_a_promotion_just_before_the_lease_replaces_commit_and_values(pending: World, takes_over: bool) -> None:
+    newest, gate = pending.git("rev-parse", "HEAD"), Gate(pending, "lease").close()
+    hook = pending.origin / "hooks/pre-receive"
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text(f"#!/bin/sh\nrm '{hook}'\n{gate.script}\n")
+    hook.chmod(0o755)
+    process = pending.start("reconcile", *STAGING, "-o", "json", cwd=pending.clone("runner"))
+    try:
+        wait_until(lambda: not hook.exists())
+        promote(pending)
+        if takes_over:
+            crash_in_slow_unit(pending)
+    finally:
+        gate.open()
+    section = json.loads(process.communicate(timeout=60)[0])["environments"]["staging"]
+    assert (section["units"]["deploy"]["result"], section["recovered"]) == ("executed", ["slow"] * takes_over)
+    assert (pending.ran(), applied(pending), crashes.runs(pending)) == (["deploy"], (2, newest), [])
+    assert ("leaseBroken" in pending.message("desired", "staging")) is takes_over
