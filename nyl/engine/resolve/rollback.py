@@ -106,7 +106,10 @@ def check_source(
     commit = source.snapshot.base if source.snapshot else source.commit
     if commit is None or source.override is not None or source.is_proposal or environment.source.promotion_path:
         return ()
-    guard = _Guard(workspace, environment, commit, EnvironmentSource() if source.snapshot else environment.source)
+    promoted = {path: record.source_commit for path, record in snapshot.promotions.items()}
+    guard = _Guard(
+        workspace, environment, commit, EnvironmentSource() if source.snapshot else environment.source, promoted
+    )
     for deployed in deployed_commits(workspace, store, snapshot, source.commit):
         guard.check(deployed)
     return tuple(guard.warnings.values())
@@ -116,8 +119,14 @@ class _Guard:
     """Compares a commit with deployed ones. `declared` is the `source` field that selected it."""
 
     def __init__(
-        self, workspace: Workspace, environment: Environment, commit: str, declared: EnvironmentSource
+        self,
+        workspace: Workspace,
+        environment: Environment,
+        commit: str,
+        declared: EnvironmentSource,
+        promoted: Mapping[str, str],
     ) -> None:
+        self._promoted = promoted
         self._workspace = workspace
         self._environment = environment
         self._commit = commit
@@ -205,14 +214,18 @@ class _Guard:
                 base = fetch_merge_base(self._remote.refs, head, tip) or head
                 is_outdated = self._declared_at(base) == self._declared
                 deployed.resolve_snapshot(fetch=is_outdated)
-                if is_outdated and (newer.commit == deployed.commit or self._precedes(deployed.commit)):
+                if is_outdated and (self._pin(newer) == deployed.commit or self._precedes(deployed.commit)):
                     relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
                     raise self._superseded(relation, deployed.commit)
 
     def _is_pinned_upstream(self, deployed: str) -> bool:
         """Return whether the default branch pins the deployed commit, as far as that is known without a round trip."""
         tips = set(self._remote.fetched_tips(["HEAD"])) - {self._workspace.head}
-        return any(source and source.commit == deployed for source in map(self._declared_at, tips))
+        return any(source and self._pin(source) == deployed for source in map(self._declared_at, tips))
+
+    def _pin(self, source: EnvironmentSource) -> str | None:
+        """Return the pinned or promoted commit that a `source` field selects."""
+        return self._promoted.get(source.promotion_path) if source.promotion_path else source.commit
 
     def _is_new_tip(self, deployed: Deployed) -> bool:
         """Return whether the commit is a remote tip that was created after the deployment.

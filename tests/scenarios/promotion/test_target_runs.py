@@ -74,6 +74,15 @@ def test_a_hotfix_lasts_one_run_and_its_units_need_permission_to_leave(pending: 
     assert (verdicts, applied(pending)) == ({"deploy": "current", "patch": "pending-teardown"}, (1, promoted))
 
 
+def test_a_checkout_from_before_the_promoted_source_cannot_replace_it(pending: World) -> None:
+    pending.environment("staging", unitSelector={"matchLabels": {"in": "staging"}}).commit()
+    outdated = pending.clone("outdated")
+    pending.git("revert", "--no-commit", "HEAD")
+    pending.commit()
+    pending.reconcile(*STAGING)
+    assert pending.reconcile(*STAGING, cwd=outdated, exits=1).codes == {"NYL-SOURCE-SUPERSEDED"}
+
+
 def test_a_new_record_is_a_change_even_if_no_unit_runs(pending: World) -> None:
     promote(pending)
     pending.reconcile(*STAGING)
