@@ -22,7 +22,7 @@ _SECTIONS = {
     },
     "Promote": {
         "attest": "Record the result of an external test or review.",
-        "promote": "Promote a tested version to the next environment, or roll back.",
+        "promote": "Promote a tested version, or roll back.",
     },
     "Inspect": {
         "status": "Show the status of environments and units.",

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     "attest",
     epilog=examples(
         "nyl attest -e staging --name qa --result pass --expect-revision HEAD",
-        "nyl attest -e dev --unit web --name review --result fail --reason 'Login is broken'",
+        "nyl attest -e dev --unit web --name review --result fail --reason 'No login'",
     ),
 )
 @optional_environment_option

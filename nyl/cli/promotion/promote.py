@@ -61,7 +61,7 @@ def _ignored_value(text: str) -> "IgnoredAttestation":
     "--expect-sequence",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Fail unless the new record has this sequence number.",
+    help="Fail unless the new record has this sequence number.  [default: any]",
 )
 @single_option(
     "--evidence",
