@@ -29,6 +29,11 @@ def test_failed_unit_is_recovered(tmp_path: Path) -> None:
     assert _run(_blocks("docs/operations/recovery.md"), tmp_path).stderr.count("Migration complete") == 1
 
 
+def test_tested_version_is_promoted_and_rolled_back(tmp_path: Path) -> None:
+    result = _run(_blocks("docs/guide/promotion.md"), tmp_path)
+    assert re.findall(r"Deploying <h1>(\w+)</h1> to prod", result.stderr) == ["Apples", "Pears", "Apples"]
+
+
 def test_terraform_module_is_deployed(tmp_path: Path) -> None:
     result = _run(_blocks("docs/guide/terraform.md"), tmp_path, terraform())
     assert re.search(r"network +Terraform +executed", result.stdout)
