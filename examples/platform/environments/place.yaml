@@ -1,4 +1,4 @@
-# Where this platform is at home. `run` writes its own; for a platform of yours, change the values by hand.
+# Machine-specific settings. `run` replaces this file in its copy.
 apiVersion: gitops.nyl/v1
 kind: EnvironmentGroup
 metadata: {name: place}
@@ -6,6 +6,6 @@ spec:
   environmentSelector: {matchLabels: {platform: shop}}
   defaults:
     values:
-      stateDir: /var/lib/shop            # the folder of Terraform's state files
-      registry: localhost:5000           # where the image is pushed to
-      builderVariables: []               # variables of the runner that buildah needs
+      stateDir: /var/lib/shop            # the directory for Terraform state files
+      registry: localhost:5000           # the registry that receives the image
+      builderVariables: []               # environment variables that buildah needs

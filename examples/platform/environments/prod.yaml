@@ -4,5 +4,6 @@ metadata:
   name: prod
   labels: {platform: shop, stage: prod}
 spec:
+  source: {fromPromotion: {path: staging-to-prod}}
   values: {cidr: 10.2.0.0/16, size: large}
   protectedRefs: [main]

@@ -1,4 +1,4 @@
-# The inputs of the Release are what the units of the environment have made.
+# The Release receives its inputs from the units of this environment.
 apiVersion: k8s.gitops.nyl/v1
 kind: Cluster
 metadata: {name: dev}

@@ -1,4 +1,4 @@
-# The inputs of the Release are what the units of the environment have made.
+# The Release receives the promoted image and the database host of this environment.
 apiVersion: k8s.gitops.nyl/v1
 kind: Cluster
 metadata: {name: prod}
@@ -13,6 +13,6 @@ spec:
   publication: {revision: deploy}
   releaseInputs:
     shop/web:
-      image: {fromUnit: {unit: image, artifact: image, pointer: /reference}}
+      image: {fromPromotion: {value: image}}
       databaseHost: {fromUnit: {unit: database, output: host}}
       replicas: {value: 3}

@@ -1,9 +1,11 @@
+# Only dev builds. The other environments receive the image's digest through promotion.
 apiVersion: units.gitops.nyl/v1
 kind: OciImage
 metadata: {name: image}
 spec:
+  enabled: {{ environment.metadata.name == 'dev' }}
   context: {path: services/web}
   repository: '{{ values.registry }}/shop/web'
-  tags: ['{{ environment.metadata.name }}']
+  tags: [dev]
   builder: {tool: buildah}
   env: {passthrough: {{ values.builderVariables | tojson }}}

@@ -1,4 +1,4 @@
-# Publishes the tree of the DeploymentTarget that is named as the environment is.
+# Publishes the DeploymentTarget that has the same name as the environment.
 apiVersion: units.gitops.nyl/v1
 kind: KubernetesPublication
 metadata: {name: kubernetes}

@@ -1,4 +1,4 @@
-# In prod somebody has to have seen the plan: a run takes the digest of the change as the approval.
+# In prod, each change requires an approval with the digest of the reviewed plan.
 apiVersion: units.gitops.nyl/v1
 kind: Terraform
 metadata: {name: network}

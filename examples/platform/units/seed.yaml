@@ -1,4 +1,4 @@
-# Fills the database. It may run as often as it likes, so a run that died in it is simply followed by another.
+# Seeds the database. The script is idempotent, so nyl retries it after a crash.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: seed}

@@ -1,4 +1,4 @@
-"""The whole chain of examples/platform: Terraform, an image, a command and a publication, from nothing to nothing."""
+"""Changes, drift, holds, crashes and teardown in examples/platform. Its `run` script checks promotion."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -9,17 +9,12 @@ import yaml
 
 from tests.support.faults.crashes import die_in
 from tests.support.process.processes import Invocation
-from tests.support.worlds.platform import IMAGE, PlatformWorld, platform, running_platform
+from tests.support.worlds.platform import IMAGE, PlatformWorld, running_platform
 
-UNITS = {"database", "image", "kubernetes", "network", "seed"}
+PROD_UNITS = {"database", "kubernetes", "network", "seed"}
+UNITS = PROD_UNITS | {"image", "image-test"}
 DEPLOYMENT = "shop/web/deployment.apps/shop/web.yaml"
 APPLICATION = "_nyl/catalog/application.argoproj.io/argocd/web.yaml"
-
-
-@pytest.fixture
-def world(tmp_path: Path) -> PlatformWorld:
-    """The platform with nothing run yet."""
-    return platform(tmp_path)
 
 
 @pytest.fixture
@@ -46,9 +41,9 @@ def receipt(world: PlatformWorld, unit: str, environment: str = "dev") -> dict[s
     return found
 
 
-def container(world: PlatformWorld, target: str = "dev") -> dict[str, Any]:
+def container(world: PlatformWorld) -> dict[str, Any]:
     """The one container of the published Deployment."""
-    deployment = yaml.safe_load(world.deployed(f"{target}/{DEPLOYMENT}"))
+    deployment = yaml.safe_load(world.deployed(f"dev/{DEPLOYMENT}"))
     (found,) = deployment["spec"]["template"]["spec"]["containers"]
     return dict(found)
 
@@ -67,19 +62,9 @@ def digests(world: PlatformWorld, *units: str, environment: str = "prod") -> lis
     return found
 
 
-def test_the_first_run_makes_everything_in_order_and_the_second_nothing(world: PlatformWorld) -> None:
-    assert verdicts(world.plan(), field="action")["kubernetes"] == "blocked"
-    assert executed(world.reconcile()) == UNITS
-    assert [each["input"] for each in world.resources("network")] == ["10.1.0.0/16"]
-    host = receipt(world, "database")["outputs"]["host"]
-    assert host == "shop-dev.db.example"
-    image = f"{world.registry.address}/{IMAGE}@{world.image()}"
-    assert container(world)["image"] == image
-    assert container(world)["env"] == [{"name": "DATABASE_HOST", "value": host}]
-    refs = world.refs()
-    assert executed(world.reconcile()) == set()
-    assert world.refs() == refs
-    assert set(verdicts(world.report("status", "-e", "dev"), field="state").values()) == {"current"}
+def test_outputs_reach_the_manifests(running: PlatformWorld) -> None:
+    assert container(running)["image"] == f"{running.registry.address}/{IMAGE}@{running.image()}"
+    assert container(running)["env"] == [{"name": "DATABASE_HOST", "value": "shop-dev.db.example"}]
 
 
 def test_a_run_without_changes_starts_no_tool(running: PlatformWorld) -> None:
@@ -89,8 +74,10 @@ def test_a_run_without_changes_starts_no_tool(running: PlatformWorld) -> None:
         (folder / tool).write_text(f"#!/bin/sh\necho {tool} >> '{running.log}'\nexit 1\n")
         (folder / tool).chmod(0o755)
     running.environ["PATH"] = f"{folder}:{running.environ['PATH']}"
+    refs = running.refs()
     assert executed(running.reconcile()) == set()
     assert running.ran() == []
+    assert running.refs() == refs
 
 
 def test_a_password_is_stored_nowhere(running: PlatformWorld) -> None:
@@ -104,7 +91,7 @@ def test_a_password_is_stored_nowhere(running: PlatformWorld) -> None:
 @pytest.mark.parametrize(
     ("path", "old", "new", "ran"),
     [
-        ("services/web/index.html", "Shop", "Pears", {"image", "kubernetes"}),
+        ("services/web/index.html", "Shop", "Pears", {"image", "image-test", "kubernetes"}),
         ("services/web/README.md", "page", "front", set()),
         ("scripts/seed/rows.csv", "pear", "plum", {"seed"}),
         ("environments/dev.yaml", "small", "medium", {"database"}),
@@ -119,35 +106,18 @@ def test_a_change_runs_what_it_concerns(running: PlatformWorld, path: str, old: 
 
 
 def test_prod_waits_for_the_digest_of_each_change_and_of_each_removal(running: PlatformWorld) -> None:
-    first = running.reconcile("-e", "prod", exits=2)
-    assert verdicts(first, "prod") == {
-        "network": "awaiting-approval",
-        "database": "blocked",
-        "image": "executed",
-        "seed": "blocked",
-        "kubernetes": "blocked",
-    }
+    # Skip staging: deploying it would only repeat the example's script.
+    running.change("environments/promotions.yaml", "from: {environment: staging}", "from: {environment: dev}")
+    running.reconcile()
+    running.nyl("promote", "staging-to-prod")
+    first = running.reconcile("-e", "prod", "--approve", "network", exits=2)
+    assert verdicts(first, "prod") == dict.fromkeys(PROD_UNITS, "blocked") | {"network": "awaiting-approval"}
     assert not (running.states / "prod/network.tfstate").exists()
     seen = digest(running, "network")
-    assert verdicts(running.reconcile("-e", "prod", "--approve", "network", exits=2), "prod")["network"] == (
-        "awaiting-approval"
-    )
-    second = running.reconcile("-e", "prod", "--approve", f"network={seen}", exits=2)
-    assert verdicts(second, "prod")["network"] == "executed"
-    assert verdicts(second, "prod")["database"] == "awaiting-approval"
-    third = running.reconcile("-e", "prod", "--approve", f"database={digest(running, 'database')}")
-    assert verdicts(third, "prod") == {
-        "network": "current",
-        "database": "executed",
-        "image": "current",
-        "seed": "executed",
-        "kubernetes": "executed",
-    }
+    running.reconcile("-e", "prod", "--approve", f"network={seen}", exits=2)
+    running.reconcile("-e", "prod", "--approve", f"database={digest(running, 'database')}")
     approval = receipt(running, "network", "prod")["approval"]
     assert (approval["digest"], approval["reviewed"]) == (seen, True)
-    assert container(running, "prod")["image"] == container(running)["image"]
-    assert running.deployed_files("dev")
-    assert running.deployed_files("prod")
     (running.states / "prod/database.tfstate").unlink()
     running.nyl("state", "forget", "-e", "prod", "--unit", "database", "--claims")
     running.report("verify", "-e", "prod", exits=3)
@@ -166,13 +136,12 @@ def prod_goes(running: PlatformWorld) -> None:
         "kubernetes": "removed",
         "seed": "removed",
         "database": "pending-teardown",
-        "image": "released",
         "network": "pending-teardown",
     }
     assert running.resources("database", "prod")
     database, network = digests(running, "database", "network")
     gone = running.report(*teardown, "--approve", f"database={database}", "--approve", f"network={network}")
-    assert verdicts(gone, "prod") == dict.fromkeys(UNITS, "held") | {"database": "removed", "network": "removed"}
+    assert verdicts(gone, "prod") == dict.fromkeys(PROD_UNITS, "held") | {"database": "removed", "network": "removed"}
     assert running.resources("database", "prod") == running.resources("network", "prod") == []
     assert running.deployed_files("prod") == []
     assert running.deployed_files("dev") == dev
@@ -190,6 +159,7 @@ def test_what_is_lost_is_found_and_made_again(running: PlatformWorld) -> None:
         "network": "clean",
         "database": "drifted",
         "image": "drifted",
+        "image-test": "unverified",
         "seed": "drifted",
         "kubernetes": "clean",
     }
@@ -218,6 +188,7 @@ def test_a_held_database_is_repaired_while_its_consumers_go_on_and_then_reviewed
         "network": "current",
         "database": "awaiting-approval",
         "image": "current",
+        "image-test": "current",
         "seed": "blocked",
         "kubernetes": "blocked",
     }
@@ -263,11 +234,11 @@ def test_everything_waits_for_the_pods_and_for_a_hold_and_then_goes(running: Pla
     wait, published = running.stored("observed/units/kubernetes.yaml")["teardown"], running.published()
     running.nyl("hold", "-e", "dev", "--unit", "kubernetes", "--reason", "looking")
     held = running.report("teardown", "-e", "dev", "--all", "--confirm-removed", "--reason", "moving", exits=2)
-    assert verdicts(held) == dict.fromkeys(UNITS, "pending-teardown") | {"kubernetes": "held"}
+    assert verdicts(held) == dict.fromkeys(UNITS, "pending-teardown") | {"kubernetes": "held", "image-test": "held"}
     assert (running.stored("observed/units/kubernetes.yaml")["teardown"], running.published()) == (wait, published)
     running.nyl("resume", "-e", "dev", "--unit", "kubernetes")
-    found = verdicts(running.reconcile())
-    assert {found[unit] for unit in UNITS - {"image"}} == {"removed"}
+    found = verdicts(running.reconcile(exits=2))  # image-test was released earlier and is held
+    assert {found[unit] for unit in PROD_UNITS} == {"removed"}
     assert found["image"] == "released"
     assert running.deployed_files() == []
     assert running.resources("database") == running.resources("network") == []

@@ -23,7 +23,7 @@ IMAGE = "shop/web"
 
 
 class PlatformWorld(World):
-    """The platform: declared, pushed, and both environments initialised."""
+    """The platform: declared, pushed, and all environments initialised."""
 
     def __init__(self, tmp: Path) -> None:
         is_new = not (tmp / "work").exists()
@@ -48,7 +48,7 @@ class PlatformWorld(World):
         selector = {"environmentSelector": {"matchLabels": {"platform": "shop"}}}
         group = resource("gitops.nyl/v1", "EnvironmentGroup", "place", {**selector, "defaults": {"values": here}})
         self.write("environments/place.yaml", group)
-        self.initialise("dev", "prod")
+        self.initialise("dev", "staging", "prod")
 
     def change(self, path: str, old: str, new: str) -> "PlatformWorld":
         """Commits and pushes another text in a file."""

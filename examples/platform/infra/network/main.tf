@@ -1,4 +1,4 @@
-# terraform_data stands for what a provider would make, so that this runs without an account of any cloud.
+# terraform_data simulates a cloud resource, so the example needs no cloud account.
 terraform {
   backend "local" {}
 }

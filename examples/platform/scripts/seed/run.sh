@@ -1,5 +1,5 @@
 #!/bin/sh
-# Writes a table for the database; stands for a migration. NYL_INPUTS names a file with the values of the unit as JSON.
+# Simulates a migration by writing a table. NYL_INPUTS is a JSON file with the unit's values.
 set -eu
 read_value() { python3 -c 'import json, sys; print(json.load(open(sys.argv[1]))[sys.argv[2]])' "$NYL_INPUTS" "$1"; }
 folder=$(read_value stateDir)

@@ -1,3 +1,3 @@
-# A page alone, so that the build needs no other image. Yours begins with `FROM` the image of a server.
+# Only static files, so that the build needs no base image. A real image would start from a web server.
 FROM scratch
 COPY index.html /srv/index.html
