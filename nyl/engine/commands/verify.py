@@ -57,7 +57,12 @@ class _Results(Struct, frozen=True):
 
     def with_attestations(self, snapshot: StateSnapshot) -> "_Results":
         """Add the attestations as they are once the checks are recorded in `snapshot`."""
-        after = replace(snapshot, attestations={**snapshot.attestations, **changed_attestations(self.checks, snapshot)})
+        observed = {check.unit: found for check in self.checks if (found := to_observations(check, run=""))}
+        after = replace(
+            snapshot,
+            observations={**snapshot.observations, **observed},
+            attestations={**snapshot.attestations, **changed_attestations(self.checks, snapshot)},
+        )
         units = tuple(replace(row, attestations=unit_attestations(after, row.unit)) for row in self.units)
         return replace(self, units=units, attestations=environment_attestations(after))
 

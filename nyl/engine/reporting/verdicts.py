@@ -14,7 +14,7 @@ from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.recovery.ledger import Ledger
 from nyl.engine.resolve.producers import Unavailable
 from nyl.engine.resolve.resolver import Resolution
-from nyl.engine.rules.attestations import declared_reports
+from nyl.engine.rules.attestations import declared_reports, undeclared_reports
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain
 from nyl.engine.rules.drift import health_of
 from nyl.engine.rules.holds import HeldDeclaration, apply_hold, held_detail, with_pending
@@ -193,7 +193,8 @@ def status_verdict(
         retryable=condition.retryable if condition else None,
         receipt="none" if receipt is None else "current" if current else "outdated",
         health=health_of(observed, ledger.snapshot),
-        attestations=declared_reports(unit.rendered.spec, ledger.attestations_of(unit.name)),
+        attestations=declared_reports(unit.rendered.spec, ledger.attestations_of(unit.name))
+        or undeclared_reports(observed, ledger.snapshot),
         run=running.get(unit.name) or _last_run(observed),
         nyl_version=_other_version(observed),
         unsafe=resolution.decision.unsafe,

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from nyl.core.clock import Instant
 from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.engine.rules.drift import observation_of
 from nyl.project import resources
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
@@ -16,7 +17,7 @@ from nyl.state.model.attestations import (
     results_for,
 )
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import Data, EnvironmentRecord
+from nyl.state.model.documents import Data, EnvironmentRecord, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -45,11 +46,24 @@ def declared_reports(spec: Data, results: Mapping[str, Attestation]) -> tuple[At
     return attestation_reports(names, results, declared_names(spec, external=True)) if names else ()
 
 
+def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> tuple[AttestationReport, ...]:
+    """Return the results that a driver reported for a unit that declares none. They are for display only."""
+    observation = observation_of(ObservationType.ATTESTATIONS, latest, snapshot)
+    if observation is None:
+        return ()
+    return tuple(
+        AttestationReport(name, AttestationStatus(result), observation.at, "driver", "undeclared, so not evidence")
+        for name, result in observation.data.items()
+        if result in tuple(AttestationResult)
+    )
+
+
 def unit_attestations(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
-    """Return the status of the attestations that a stored unit declares."""
+    """Return the status of a stored unit's attestations, for display."""
     desired = snapshot.desired.get(unit)
     results = results_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
-    return declared_reports(desired.spec, results) if desired else ()
+    declared = declared_reports(desired.spec, results) if desired else ()
+    return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
 def environment_attestations(

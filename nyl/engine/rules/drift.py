@@ -16,17 +16,17 @@ CLEAN = "clean"
 
 def drift_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None:
     """Describe a unit's drift, or return None if none was observed."""
-    observation = _observation(ObservationType.DRIFT, latest, snapshot)
+    observation = observation_of(ObservationType.DRIFT, latest, snapshot)
     return (observation.detail or DRIFTED) if observation and observation.status == DRIFTED else None
 
 
 def health_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None:
     """Return a unit's health, or None if none was observed."""
-    observation = _observation(ObservationType.HEALTH, latest, snapshot)
+    observation = observation_of(ObservationType.HEALTH, latest, snapshot)
     return observation.status if observation else None
 
 
-def _observation(kind: ObservationType, latest: ObservedUnit | None, snapshot: StateSnapshot) -> Observation | None:
+def observation_of(kind: ObservationType, latest: ObservedUnit | None, snapshot: StateSnapshot) -> Observation | None:
     """Return an observation of a unit's latest receipt.
 
     An observation applies only to the verified receipt. It is ignored if `latest`, the unit's current observed

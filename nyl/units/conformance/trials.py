@@ -11,6 +11,7 @@ from typing import Any, TypeVar, cast
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.masking import Masker
 from nyl.core.structs import replace
 from nyl.units.admission import base_variables
@@ -69,7 +70,9 @@ class Trial(Struct, frozen=True):
             context = self._context(temporary)
             context.approved_digest = approved_digest
             outcome = act(context)
-        return outcome, [*(warning.message for warning in context.warnings), *monitor.problems()]
+        # Drivers may report attestations that a unit does not declare.
+        warnings = (warning.message for warning in context.warnings if warning.code is not Code.ATTESTATION_IGNORED)
+        return outcome, [*warnings, *monitor.problems()]
 
     def _context(self, temporary: Path) -> TrialContext:
         variables = {**base_variables({}), **self.variables, **self.secrets}

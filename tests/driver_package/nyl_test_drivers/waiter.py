@@ -70,6 +70,8 @@ class Waiter(TestDriver):
         if not status.exists():
             return Verified(True, f"{status.name} is gone", "missing")
         health, _, drift = status.read_text().strip().partition(" ")
+        if health == "failing":
+            return Verified(False, "", "degraded", {"smoke": "fail"})
         return Verified(bool(drift), drift, health or None, {"status": {"text": f"{health} {drift}".strip()}})
 
 

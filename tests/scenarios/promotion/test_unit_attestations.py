@@ -144,7 +144,7 @@ def test_an_unknown_name_is_rejected_with_a_suggestion(world: World) -> None:
     assert (error["code"], "smoke?" in error["fix"]) == ("NYL-ATTESTATION-UNDECLARED", True)
 
 
-def test_health_is_shown_until_the_driver_stops_reporting_it(world: World) -> None:
+def test_observations_are_shown_until_the_driver_stops_reporting_them(world: World) -> None:
     (world.tmp / "site").mkdir()
     world.environ["PYTHONPATH"] = str(installed_at(world.tmp / "site"))
     status = world.tmp / "status"
@@ -152,9 +152,10 @@ def test_health_is_shown_until_the_driver_stops_reporting_it(world: World) -> No
         "units/web.yaml", resource("test.nyl.example/v1", "Waiter", "web", {"status": str(status)})
     )
     world.initialise().reconcile()
-    status.write_text("degraded")
+    status.write_text("failing")
     for command in (["verify"], ["status"], ["get", "unit", "web"]):
-        assert "degraded" in world.nyl(*command, "-e", "dev").stdout
+        shown = world.nyl(*command, "-e", "dev").stdout
+        assert all(word in shown for word in ("degraded", "smoke", "fail"))
     status.write_text("")
-    world.nyl("verify", "-e", "dev")
+    assert "smoke" not in world.nyl("verify", "-e", "dev").stdout
     assert "health.yaml" not in world.git("ls-tree", "-r", world.state(), cwd=world.origin)
