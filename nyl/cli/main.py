@@ -104,13 +104,13 @@ def _targets(words: list[str]) -> "list[Target]":
 
     import click
 
-    from nyl.cli.shared.intent import named_reports
+    from nyl.cli.shared.intent import named_reports, operation_name
     from nyl.cli.shared.options import target_value
 
     targets = []
     for text in named_reports(words):
         with suppress(click.BadParameter):
-            targets.append(target_value(text))
+            targets.append(target_value(text, html=operation_name(words) == "status"))
     return targets
 
 

@@ -7,7 +7,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.default_environment import only_environment
-from nyl.cli.shared.options import local_option, output_option, report_option, revision_option
+from nyl.cli.shared.options import local_option, output_option, revision_option, status_report_option
 from nyl.cli.shared.selection_options import selection_options
 from nyl.core.structs import replace
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     from nyl.engine.model.requests import Selection
 
 
-@click.command("status", epilog=examples("nyl status", "nyl status -e dev"))
+@click.command("status", epilog=examples("nyl status", "nyl status -e dev", "nyl status --report html:status.html"))
 @selection_options(required=False)
 @revision_option
 @local_option
 @output_option
-@report_option
+@status_report_option
 def command(
     selected: "Selection",
     revision: str | None,
@@ -40,12 +40,12 @@ def command(
     if revision is not None and len(selected.names) != 1:
         raise click.UsageError("--revision takes exactly one environment, named with -e.")
     from nyl.cli.shared.invocation import View, run_operation
-    from nyl.cli.shared.output import Form
+    from nyl.cli.shared.output import Form, TargetForm
     from nyl.engine.commands.status import status
     from nyl.engine.model.requests import StatusRequest
     from nyl.engine.model.results import ReportKind
     from nyl.report.text import overview_text, report_text
 
-    request = StatusRequest(selected, revision)
+    request = StatusRequest(selected, revision, any(target.form is TargetForm.HTML for target in targets))
     view = View(Form(output), targets, as_text=overview_text if selected.is_empty else report_text)
     return run_operation(lambda workspace: status(workspace, request), ReportKind.STATUS, view)

@@ -58,13 +58,16 @@ def labels_value(text: str) -> dict[str, str]:
     return labels
 
 
-def target_value(text: str) -> "Target":
-    """Parse `json:PATH`, `markdown:PATH` or `summary:PATH`."""
+def target_value(text: str, html: bool = False) -> "Target":
+    """Parse `json:PATH`, `markdown:PATH` or `summary:PATH`, and with `html` also `html:PATH`."""
     from nyl.cli.shared.output import Target, TargetForm
 
     form, _, path = text.partition(":")
+    if form == TargetForm.HTML and not html:
+        raise click.BadParameter("html:PATH is supported only by `nyl status`; use json, markdown or summary here.")
     if form not in list(TargetForm) or not path:
-        raise click.BadParameter(f"{text!r} is not of the form json:PATH, markdown:PATH or summary:PATH.")
+        forms = f"json:PATH, markdown:PATH{', html:PATH' if html else ''} or summary:PATH"
+        raise click.BadParameter(f"{text!r} is not of the form {forms}.")
     return Target(Path(path), TargetForm(form))
 
 
@@ -158,12 +161,14 @@ wait_lease_option = single_option(
     help="Maximum time to wait for another run's lease, such as 90s or 10m.  [default: do not wait]",
 )
 reason_option = single_option("--reason", type=text_value, metavar="TEXT", help="Reason to record in the history.")
-report_option = click.option(
-    "--report",
-    "targets",
+_report_option = partial(click.option, "--report", "targets", multiple=True, metavar="FORM:PATH")
+status_report_option = _report_option(
+    type=lambda text: target_value(text, html=True),
+    help="Also write the report to a file: html:PATH for a status page, json:PATH, markdown:PATH for a comment, or "
+    "summary:PATH for a job summary; repeatable.",
+)
+report_option = _report_option(
     type=target_value,
-    multiple=True,
-    metavar="FORM:PATH",
     help="Also write the report to a file: json:PATH, markdown:PATH for a comment, or summary:PATH for a job "
     "summary; repeatable.",
 )

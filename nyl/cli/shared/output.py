@@ -40,6 +40,8 @@ class TargetForm(StrEnum):
     """Sized for a pull request comment."""
     SUMMARY = "summary"
     """Markdown sized for a job summary."""
+    HTML = "html"
+    """The status page."""
 
 
 class Target(Struct, frozen=True):
@@ -114,6 +116,11 @@ def _write_target(report: Report, target: Target, environ: Mapping[str, str]) ->
 def _target_chunks(report: Report, form: TargetForm, environ: Mapping[str, str]) -> Iterable[str]:
     if form is TargetForm.JSON:
         return json_chunks(report_document(report))
+    if form is TargetForm.HTML:
+        from nyl.cli.shared.local_fixes import local_fix
+        from nyl.report.html.page import html_text
+
+        return [html_text(report, local_fix) if report.activity and report.activity.local else html_text(report)]
     from nyl.cli.shared.markdown import comment_in, summary_in
 
     return [comment_in(environ, report) if form is TargetForm.MARKDOWN else summary_in(environ, report)]

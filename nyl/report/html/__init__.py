@@ -1,0 +1,1 @@
+"""The self-contained status page."""

@@ -1,0 +1,47 @@
+"""Status reports to render."""
+
+from typing import Any
+
+from nyl.core.clock import Instant
+from nyl.engine.model.activity import Activity
+from nyl.engine.model.references import Edge, UnitGraph
+from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report, ReportKind, UnitState
+from nyl.engine.reporting.warnings import condition_warnings
+from tests.report.builders import section, unit
+
+NOW = Instant.parse("2026-03-02T09:30:00Z")
+
+
+def status(*sections: EnvironmentReport, **activity: Any) -> Report:
+    return Report(ReportKind.STATUS, sections, activity=Activity("shop", NOW, **activity))
+
+
+def environment(name: str, states: dict[str, str], *edges: tuple[str, str], after: str = "") -> EnvironmentReport:
+    units = [unit(unit_name, UnitState(state)) for unit_name, state in states.items()]
+    return section(
+        *units,
+        environment=name,
+        diagnostics=condition_warnings(name, units),
+        graph=UnitGraph(name, tuple(states), tuple(Edge(*edge) for edge in edges)),
+        promotions=(PromotionStatus(f"to-{name}", after),) if after else (),
+    )
+
+
+def small() -> Report:
+    states = dict.fromkeys(("network", "database", "web", "cache"), "current")
+    edges = [("network", "database"), ("database", "web"), ("network", "web"), ("network", "cache")]
+    return status(
+        environment("dev", states | {"database": "failed", "web": "blocked", "seed": "current"}, *edges),
+        environment("production", states | {"web": "awaiting-approval"}, *edges[:3], after="staging"),
+        environment("staging", states, *edges, after="dev"),
+    )
+
+
+def large() -> Report:
+    """Return 20 environments with a tree of 1,000 units. In `region-N`, unit 50 N + 7 failed."""
+    names = [f"service-{number:03}" for number in range(1000)]
+    edges = [(names[(number - 1) // 4], names[number]) for number in range(1, 1000)]
+    states = dict.fromkeys(names, "current")
+    return status(
+        *(environment(f"region-{number}", states | {names[50 * number + 7]: "failed"}, *edges) for number in range(20))
+    )

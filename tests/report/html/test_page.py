@@ -1,0 +1,43 @@
+"""The content of the status page."""
+
+import pytest
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Location
+from nyl.engine.model.activity import RecentRun
+from nyl.engine.model.results import EnvironmentReport, UnitState
+from nyl.engine.reporting.warnings import condition_warnings
+from nyl.report.html import layout
+from nyl.report.html.page import html_text
+from tests.report.builders import section, unit
+from tests.report.html.reports import NOW, environment, status
+
+
+def test_outputs_details_and_error_messages_are_omitted() -> None:
+    units = [unit(state.value, state, detail="hunter2", outputs={"key": "hunter2"}) for state in UnitState]
+    error = Diagnostic(Code.RESOURCE_INVALID, "hunter2", "remove hunter2", location=Location("web.yaml", 4))
+    broken = EnvironmentReport("production", diagnostics=(error,))
+    page = html_text(status(section(*units, diagnostics=condition_warnings("dev", units)), broken))
+    assert "hunter2" not in page
+    assert "NYL-RESOURCE-INVALID web.yaml:4" in page
+    assert "<code>nyl status -e production</code>" in page
+
+
+@pytest.mark.parametrize(
+    ("url", "linked"),
+    [("https://ci.example/run/1", True), ("javascript://https://x", False), ("https://user:token@ci.example", False)],
+)
+def test_only_http_urls_without_credentials_appear(url: str, linked: bool) -> None:
+    assert (url in html_text(status(runs=(RecentRun("dev", NOW, "reconcile", "ci", runner=url),)))) == linked
+
+
+def test_mass_failures_are_counted() -> None:
+    page = html_text(status(environment("dev", {f"unit-{number}": "failed" for number in range(100)})))
+    assert page.count("nyl recover") == 25
+    assert "75 more" in page
+
+
+def test_environments_may_order_the_same_units_differently() -> None:
+    states = {"a": "current", "b": "current"}
+    graph = layout.graph([environment("dev", states, ("a", "b")), environment("test", states, ("b", "a"))])
+    assert ([node.column for node in graph.nodes.values()], len(graph.links)) == ([0, 1], 2)
