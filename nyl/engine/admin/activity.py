@@ -68,15 +68,16 @@ def _run(environment: str, entry: TransitionCommit) -> RecentRun:
     requests = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
     if operation in ("hold", "resume"):  # Elsewhere, a unit's reason can quote tool output.
         requests += units
+    outcomes = [*units, _mapping(summary.get("attestation"))]
     return RecentRun(
         environment,
         entry.at,
-        operation,
+        "rollback" if summary.get("rollback") is True else operation,
         entry.author,
-        trailers.get(SOURCE_COMMIT, ""),
+        trailers.get(SOURCE_COMMIT) or str(summary.get("sourceCommit", "")),
         trailers.get(RUNNER, ""),
         next((str(request["reason"]) for request in requests if request.get("reason")), ""),
-        Counter(str(unit[key]) for unit in units for key in ("result", "finding") if key in unit),
+        Counter(str(outcome[key]) for outcome in outcomes for key in ("result", "finding") if key in outcome),
         _approvers(summary),
     )
 

@@ -162,8 +162,6 @@ def _promotions(section: EnvironmentReport) -> Iterator[Item]:
             yield Item(Tone.WAIT, "promoted", name, "", message, f"run `nyl reconcile -e {name}`")
         if promotion.ready:
             message = f"Commit {promotion.ready.source_commit[:8]} of {promotion.source_environment} can be promoted"
-            if promotion.record and promotion.record.rollback:
-                message += ", but the last promotion was a rollback"
             yield Item(Tone.WAIT, "promotable", name, "", message, f"run `{promotion.command}`")
 
 

@@ -1,0 +1,39 @@
+"""`nyl status --report html:PATH` on real state."""
+
+from tests.support.process.git_processes import GitRecorder
+from tests.support.worlds.world import World
+
+
+def test_shallow_clone_fetches_the_history_of_all_environments_once(world: World) -> None:
+    world.environment("dev").environment("production").environment("new")
+    world.unit("database", writes={"host": "private-host"}, approval="manual")
+    world.unit("web", script="echo private-log >&2; exit 7").initialise("dev", "production")
+    for name in ("dev", "production"):
+        world.reconcile("-e", name, "--approve", "database", "--approved-by", "<i>reviewer", exits=3)
+    world.nyl("hold", "-e", "dev", "--unit", "database", "--reason", "<b>freeze</b>")
+    git, path, trips = GitRecorder.install(world.tmp / "recorder"), world.tmp / "report", {}
+    for form in ("json", "html"):
+        clone, environ = world.clone(form, "--depth=1"), git.environ(world.environ["PATH"])
+        world.nyl("status", "--report", f"{form}:{path}", cwd=clone, environ=environ, exits=None)
+        trips[form] = len(git.round_trips())
+        git.forget()
+    page = path.read_text()
+    assert trips["html"] == trips["json"] + 1
+    assert page.count("&lt;i&gt;reviewer") == page.count("&lt;b&gt;freeze") == 2
+    for text in ("exit code 7", "nyl resume -e dev --unit database", "nyl state init -e new"):
+        assert text in page
+    assert "private-" not in page
+
+
+def test_local_page_suggests_local_commands(world: World) -> None:
+    world.pair().initialise().nyl("status", exits=2)
+    world.nyl("status", "--local", "--report", "html:status.html", exits=2)
+    assert "nyl reconcile -e dev --local" in (world.project / "status.html").read_text()
+
+
+def test_failed_status_writes_a_page_and_other_commands_do_not(world: World) -> None:
+    path = world.tmp / "status.html"
+    world.pair().nyl("plan", "-e", "dev", "--report", f"html:{path}", exits=1)
+    assert not path.exists()
+    world.nyl("status", "-e", "unknown", "--report", f"html:{path}", exits=1)
+    assert "NYL-ENVIRONMENT-UNKNOWN" in path.read_text()
