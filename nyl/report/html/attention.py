@@ -14,12 +14,12 @@ from importlib.resources import files
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.wording import counted, enumerated
 from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport, Report, UnitState
-from nyl.report.html.statuses import URGENCY, Tone, tone_of, unit_note
+from nyl.report.html.statuses import URGENCY, Tone, diagnostic_status, tone_of, unit_note
 
 _MAX_SIMILAR = 25
 _MAX_NAMES = 5
@@ -91,10 +91,10 @@ def _diagnostic_item(diagnostic: Diagnostic, environment: str) -> Item:
     code, unit = diagnostic.code, diagnostic.unit or ""
     documented, names = _catalog()[code.value], {"ENV": environment, "UNIT": unit}
     remedy = re.sub(r"\b(ENV|UNIT)\b", lambda match: names[match[0]] or match[0], documented["remedy"])
-    is_error = diagnostic.severity is Severity.ERROR and code.exit is not Exit.WAITING
+    status = diagnostic_status(diagnostic)
     return Item(
-        Tone.BAD if is_error else Tone.WARN,
-        "error" if is_error else "warning",
+        tone_of(status),
+        status,
         environment,
         unit,
         diagnostic.message if code in _SAFE_MESSAGES else documented["meaning"],
@@ -131,21 +131,24 @@ def person(identity: str) -> str:
 
 def _checks(section: EnvironmentReport) -> Iterator[Item]:
     name = section.environment
-    yield from _attestations(name, "", section.attestations, is_deployed=section.exit is Exit.OK)
+    yield from _attestations(section, "", section.attestations, is_deployed=section.exit is Exit.OK)
     for unit in section.units:
-        yield from _attestations(name, unit.unit, unit.attestations, is_deployed=unit.receipt == "current")
+        yield from _attestations(section, unit.unit, unit.attestations, is_deployed=unit.receipt == "current")
         if unit.health and tone_of(unit.health) in (Tone.BAD, Tone.WARN):
             fix = f"check it again with `nyl verify -e {name} --unit {unit.unit}`"
             yield Item(tone_of(unit.health), unit.health, name, unit.unit, "The unit is not healthy", fix)
 
 
 def _attestations(
-    environment: str, unit: str, attestations: Iterable[AttestationReport], *, is_deployed: bool
+    section: EnvironmentReport, unit: str, attestations: Iterable[AttestationReport], *, is_deployed: bool
 ) -> Iterator[Item]:
+    environment = section.environment
+    # The page may be older than the deployment, so the command attests only the commit that it shows.
+    result = f"--result pass --expect-revision {(section.source or '')[:12]}"
     scope = f"-e {environment}" + (f" --unit {unit}" if unit else "")
     for attestation in attestations:
         name, external = attestation.name, attestation.external or not unit
-        command = f"`nyl attest {scope} --name {name} --result pass`" if external else f"`nyl verify {scope}`"
+        command = f"`nyl attest {scope} --name {name} {result}`" if external else f"`nyl verify {scope}`"
         if attestation.status is AttestationStatus.FAIL:
             fix = f"deploy a fix, or record a new result with {command}"
             yield Item(Tone.BAD, "fail", environment, unit, f"Attestation {name} failed", fix, attestation.reason)

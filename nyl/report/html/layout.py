@@ -47,10 +47,11 @@ class Graph(Struct, frozen=True):
 
 
 def promotion_order(sections: Iterable[EnvironmentReport]) -> list[EnvironmentReport]:
-    """Place each environment after those it is promoted from, and otherwise keep the order."""
+    """Place each environment after those it is promoted from. Those without a path come last, in their order."""
     by_name = {section.environment: section for section in sections}
-    depths = _depths({name: {path.source_environment for path in by_name[name].promotions} for name in by_name})
-    return sorted(by_name.values(), key=lambda section: depths[section.environment])
+    targets = [name for name, section in by_name.items() if section.promotions]
+    depths = _depths({name: {path.source_environment for path in by_name[name].promotions} for name in targets})
+    return sorted(by_name.values(), key=lambda section: depths.get(section.environment, len(depths)))
 
 
 def matrix(sections: Sequence[EnvironmentReport]) -> list[Row]:
@@ -83,9 +84,11 @@ def graph(sections: Sequence[EnvironmentReport]) -> Graph:
             edges[edge.producer, edge.consumer].append(index)
             producers[edge.consumer].add(edge.producer)
     depths, nodes = _depths(producers), dict[str, Node]()
+    feeds_next_column = {start for start, end in edges if depths[end] == depths[start] + 1}
 
-    def position(name: str) -> tuple[float, str]:
-        return fmean([nodes[producer].row for producer in producers[name] if producer in nodes] or [0]), name
+    def position(name: str) -> tuple[float, bool, str]:
+        rows = [nodes[producer].row for producer in producers[name] if producer in nodes]
+        return fmean(rows or [0]), name not in feeds_next_column, name
 
     for column, names in groupby(sorted(depths, key=depths.__getitem__), depths.__getitem__):
         for row, name in enumerate(sorted(names, key=position)):

@@ -3,7 +3,8 @@
 import re
 from enum import StrEnum
 
-from nyl.core.diagnostics import Severity
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.exits import Exit
 from nyl.engine.model.results import AttestationStatus, EnvironmentReport, UnitReport, UnitState
 
 
@@ -20,7 +21,7 @@ class Tone(StrEnum):
 URGENCY = {tone: rank for rank, tone in enumerate(Tone)}
 _STATUSES = {
     Tone.BAD: ("error", "uncertain", "failed", "fail"),
-    Tone.WARN: ("drifted", "awaiting-approval", "held", "pending-teardown", "degraded", "unhealthy"),
+    Tone.WARN: ("drifted", "awaiting-approval", "held", "pending-teardown", "degraded", "unhealthy", "warning"),
     Tone.WAIT: ("running", "tearing-down", "ready", "blocked", "pending"),
     Tone.OK: ("current", "executed", "imported", "recovered", "clean", "pass", "healthy"),
 }
@@ -40,10 +41,15 @@ def rank_of(status: str) -> int:
     return _RANKS.get(status.lower(), len(_RANKS))
 
 
+def diagnostic_status(diagnostic: Diagnostic) -> str:
+    """Return a diagnostic's severity, or `blocked` for an error that only means waiting."""
+    waits = diagnostic.severity is Severity.ERROR and diagnostic.code.exit is Exit.WAITING
+    return "blocked" if waits else diagnostic.severity.value
+
+
 def environment_status(section: EnvironmentReport) -> str:
     """Return the most urgent state of an environment's units, or why it has none."""
-    errors = [diagnostic for diagnostic in section.diagnostics if diagnostic.severity is Severity.ERROR]
-    states = ["blocked" if error.code.exit is UnitState.BLOCKED.exit else "error" for error in errors]
+    states = [status for status in map(diagnostic_status, section.diagnostics) if status != "warning"]
     return min([*states, *(unit.verdict.value for unit in section.units)], key=rank_of, default="empty")
 
 

@@ -153,7 +153,7 @@ def test_twenty_environments_with_a_thousand_units_stay_usable(visit: Visit) -> 
     assert len(visible(page, "svg g")) <= 40
     assert len(visible(page, "#units tbody th")) == 100
     page.fill("#filter", "region-19")
-    page.click("text=Show all 1000 units")
+    page.click("#all-rows")
     assert len(visible(page, "#units td")) == 1000
     page.fill("#filter", "region-19 failed")
     assert visible(page, ".item b, #units tbody th") == ["region-19 / service-957", "service-957"]

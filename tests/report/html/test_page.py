@@ -37,6 +37,11 @@ def test_mass_failures_are_counted() -> None:
     assert "75 more" in page
 
 
+def test_unrelated_environments_follow_the_promotion_chain() -> None:
+    sections = [environment("dev", {}), environment("lab", {}), environment("production", {}, after="dev")]
+    assert [entry.environment for entry in layout.promotion_order(sections)] == ["dev", "production", "lab"]
+
+
 def test_environments_may_order_the_same_units_differently() -> None:
     states = {"a": "current", "b": "current"}
     graph = layout.graph([environment("dev", states, ("a", "b")), environment("test", states, ("b", "a"))])

@@ -1,6 +1,9 @@
 """`nyl status --report html:PATH` on real state."""
 
+import re
+
 from tests.support.process.git_processes import GitRecorder
+from tests.support.worlds import pipeline
 from tests.support.worlds.world import World
 
 
@@ -25,10 +28,23 @@ def test_shallow_clone_fetches_the_history_of_all_environments_once(world: World
     assert "private-" not in page
 
 
+def test_suggested_commands_complete_a_promotion(world: World) -> None:
+    def page() -> str:
+        world.nyl("status", "--report", f"html:{world.tmp}/status.html", exits=(0, 2))
+        return (world.tmp / "status.html").read_text()
+
+    pipeline.settled(world)
+    for command in ("attest", "promote", "reconcile"):
+        world.nyl(*re.findall(f"<code>nyl ({command} .*?)</code>", page())[0].split())
+    final = page()
+    assert "No action is required." in final
+    assert "app:v1" not in final
+
+
 def test_local_page_suggests_local_commands(world: World) -> None:
     world.pair().initialise().nyl("status", exits=2)
     world.nyl("status", "--local", "--report", "html:status.html", exits=2)
-    assert "nyl reconcile -e dev --local" in (world.project / "status.html").read_text()
+    assert "nyl status -e dev --local" in (world.project / "status.html").read_text()
 
 
 def test_failed_status_writes_a_page_and_other_commands_do_not(world: World) -> None:
