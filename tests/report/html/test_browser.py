@@ -106,7 +106,7 @@ def test_keyboard_reaches_the_filter_matrix_and_graph(visit: Visit) -> None:
     assert visible(page, "svg text:first-of-type") == ["network", "cache"]
     for key in ("ArrowUp", "Enter"):
         page.keyboard.press(key)
-    assert visible(page, "svg text:first-of-type") == ["network", "cache", "database", "web"]
+    assert visible(page, "svg text:first-of-type") == ["network", "database", "cache", "web"]
 
 
 def test_graph_shows_the_edges_and_statuses_of_one_environment(visit: Visit) -> None:
