@@ -63,7 +63,7 @@ class AttestationDeclaration(Struct, frozen=True):
 def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclaration]:
     """Return the attestations that a rendered, resolved or stored spec declares, by name."""
     field = spec.get("attestations")
-    if not isinstance(field, list):  # In a unit stored by an earlier version, the field may be the kind's own.
+    if not isinstance(field, list):  # A kind may define its own field with this name.
         return {}
     entries = (entry for entry in field if isinstance(entry, dict) and "name" in entry)
     return {entry["name"]: AttestationDeclaration(entry.get("from") == "external") for entry in entries}

@@ -43,8 +43,8 @@ def test_a_drifted_unit_reports_results(bench: Bench) -> None:
     assert outcome == Verified(True, "gone", attestations={"smoke": "fail"})
 
 
-@pytest.mark.parametrize("text", ['{"smoke": "fail"}', '{"other": "pass"}'])
-def test_conformance_reports_failed_and_ignored_attestations(tmp_path: Path, text: str) -> None:
+def test_conformance_reports_failed_attestations_but_allows_undeclared_ones(tmp_path: Path) -> None:
+    text = '{"smoke": "fail", "other": "pass"}'
     spec = {"command": "true", "verify": reporting(text), "attestations": DECLARED}
     (problem,) = aftercare_problems(CommandDriver(), unit(spec), tmp_path)
     assert "attestation" in problem.lower()

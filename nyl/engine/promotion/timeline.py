@@ -66,7 +66,7 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
     entries = walk(access, tip, summaries=False)
     for position in count():
         entry, paths = next(entries, None), StatePaths(location.get("path", ""))
-        blob = entry and access.documents.find(entry.commit, paths.state)
+        blob = access.documents.find(entry.commit, paths.state) if entry else None
         if entry is None or blob is None:
             return
         yield Revision(entry.commit, position, paths, _evaluated_at(entry), entry.record.trailers)

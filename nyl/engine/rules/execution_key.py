@@ -13,9 +13,7 @@ from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord
 from nyl.units.driver import Driver
 
-_NEUTRAL_COMMON = frozenset(
-    {"enabled", "dependsOn", "approval", "deletionPolicy", "timeout", "movedFrom", "attestations"}
-)
+_NEUTRAL_COMMON = frozenset({"enabled", "dependsOn", "approval", "deletionPolicy", "timeout", "movedFrom"})
 
 
 def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) -> dict[str, Any]:
@@ -24,6 +22,8 @@ def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) 
     Neutral fields are excluded. So are pinned commits, because the key includes the content read from them.
     """
     excluded = _NEUTRAL_COMMON.union(driver.neutral_fields)
+    if "attestations" in spec and "attestations" not in driver.schema().get("properties", ()):
+        excluded |= {"attestations"}  # A kind's own field with this name stays in the key.
     kept = {name: value for name, value in spec.items() if name not in excluded}
     for pointer in sources:
         with suppress(KeyError):  # a neutral source field was already removed

@@ -81,8 +81,8 @@ def envelope_schema() -> Mapping[str, Any]:
 
 
 def shared_fields() -> frozenset[str]:
-    """Return the spec fields common to all unit kinds."""
-    return frozenset(_load("unit-common")["properties"])
+    """Return the spec fields that no kind may define. Drivers for 0.1.0 can have their own `attestations`."""
+    return frozenset(_load("unit-common")["properties"]) - {"attestations"}
 
 
 def spec_schema(kind: UnitKind) -> Mapping[str, Any]:

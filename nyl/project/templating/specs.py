@@ -106,7 +106,7 @@ class SpecChecker:
             for problem in (
                 *_timeout_errors(merged, subject),
                 *_env_value_errors(merged, subject),
-                *_attestation_errors(merged, subject),
+                *_attestation_errors(self._kind, merged, subject),
             ):
                 problems.add(problem)
         problems.raise_any()
@@ -138,7 +138,9 @@ def _without_empty(value: Mapping[str, Any], schema: Mapping[str, Any]) -> dict[
     return result
 
 
-def _attestation_errors(spec: Mapping[str, Any], subject: Subject) -> Iterator[NylError]:
+def _attestation_errors(kind: UnitKind, spec: Mapping[str, Any], subject: Subject) -> Iterator[NylError]:
+    if "attestations" in kind.schema.get("properties", ()):
+        return
     names = [entry["name"] for entry in spec.get("attestations", ())]
     for index, name in enumerate(names):
         if name in names[:index]:

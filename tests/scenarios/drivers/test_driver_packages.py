@@ -246,3 +246,10 @@ def test_two_packages_with_one_kind_are_both_named(plain: World) -> None:
 
     assert problem["code"] == "NYL-DRIVER-INVALID"
     assert {"acme-gadget", "other-gadget"} <= set(problem["message"].replace("'", " ").split())
+
+
+def test_a_kind_keeps_its_own_attestations_field_in_the_key(plain: World) -> None:
+    install(plain, DRIVER.replace('"colour":', '"attestations": {"type": "array"}, "colour":'))
+    for value in (["sbom"], ["provenance"]):
+        gadget(plain, attestations=value).commit()
+        assert "executed" in plain.nyl("reconcile", "-e", "dev", "--unit", "gadget").stdout
