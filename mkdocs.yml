@@ -33,6 +33,7 @@ nav:
       - Container images: guide/images.md
       - Approvals: guide/approvals.md
       - Reviewed plans: guide/reviewed-plans.md
+      - Promotion and attestations: guide/promotion.md
       - End-to-end example: guide/platform.md
   - Concepts:
       - Units: concepts/units.md
@@ -54,6 +55,7 @@ nav:
       - Other CI systems: integrations/ci.md
       - Git hooks: integrations/hooks.md
   - Operations:
+      - Status page: operations/status-page.md
       - Troubleshooting: operations/troubleshooting.md
       - Failed and interrupted runs: operations/recovery.md
       - Rollback: operations/rollback.md
