@@ -71,6 +71,7 @@ def run_operation(
         targets = view.targets
         with kept_stdout(), _progress(view, process) as progress:
             collector = _DiagnosticCollector(progress)
+            from nyl.core.spool import Spool
             from nyl.engine.context.workspace import Workspace
 
             workspace = Workspace.open(
@@ -81,6 +82,7 @@ def run_operation(
                 is_local=works_locally(),
                 cancellation=cancellation,
             )
+            workspace.spool = Spool()
             report = act(workspace)
     except (Exception, KeyboardInterrupt) as error:
         report = _error_report(kind, view, error, operation)

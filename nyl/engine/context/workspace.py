@@ -14,6 +14,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.process.background import Background
 from nyl.core.process.cancellation import CancellationToken
+from nyl.core.spool import Spool
 from nyl.engine.context.content import Content
 from nyl.engine.model.events import Listener, Step
 from nyl.git.config import Identity
@@ -67,6 +68,8 @@ class Workspace:
         """Per environment, the commits (with their revisions) that only cached refs have shown to be reachable."""
         self.updated_merge: str | None = None
         """The commit that a pull request's plan uses instead of HEAD, because the base branch has moved."""
+        self.spool: Spool | None = None
+        """Stores large plan texts. Without it, reports contain plain strings."""
         repository.signing.is_requested = lambda: self.config.sign_commits
         self._projects: dict[str, Project] = {}
         self._listings: dict[str, TreeListing] = {}

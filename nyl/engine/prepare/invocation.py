@@ -7,7 +7,6 @@ from typing import Self, TypeVar
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.spool import Spool
 from nyl.engine.context.secrets import project_secrets
 from nyl.engine.context.source_projects import SourceProjects
 from nyl.engine.context.states import States
@@ -46,8 +45,6 @@ class Invocation:
     """The errors of environments that could not be rendered."""
     author: Identity | None = None
     concurrency: int | None = None
-    spool: Spool = field(default_factory=Spool)
-    """Stores the plan texts of all environments."""
 
     @classmethod
     def unrendered(cls, workspace: Workspace, author: Identity | None = None, concurrency: int | None = None) -> Self:

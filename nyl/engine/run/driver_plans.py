@@ -209,7 +209,8 @@ def _plan_unit(workspace: Workspace, executor: "UnitExecutor", change: Plannable
         return Failed(FailureCategory.START, True, "the plan was cancelled")
     workspace.progress(executor.environment, f"planning {change.unit.name}")
     outcome = executor.work(change.unit, change.place, change.plan, spec=change.spec)
-    if isinstance(outcome, Planned) and isinstance(text := executor.invocation.spool.store(outcome.text), SpooledText):
+    spool = workspace.spool
+    if spool and isinstance(outcome, Planned) and isinstance(text := spool.store(outcome.text), SpooledText):
         return SpooledPlan(replace(outcome, text=""), text)
     return outcome
 

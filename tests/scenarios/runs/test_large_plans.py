@@ -9,8 +9,11 @@ import pytest
 from nyl.cli.shared.output import Form, Target, TargetForm, emit
 from nyl.core.canonical import digest_bytes
 from nyl.core.spool import Spool
+from nyl.engine.commands.plan import plan
 from nyl.engine.model.plan_file import read_report_file
+from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from tests.engine.projects import workspace
 from tests.support.worlds.world import World
 
 
@@ -29,6 +32,8 @@ def test_spooled_plans_are_complete_masked_and_can_be_applied(world: World) -> N
     content, digest = read_report_file(file)
     assert len(content) < 10_000
     assert digest == digest_bytes(file.read_bytes())
+    (section,) = plan(workspace(world), PlanRequest(Selection(("dev",)))).environments
+    assert {type(unit.changes) for unit in section.units} == {str}
     world.reconcile("--plan", file)
     assert len(world.ran()) == 6
 
