@@ -69,7 +69,7 @@ class ClaimGuard:
         """Read other environments' claims now if a driver has claims, so that `request` does not wait for a fetch."""
         if any(map(has_claims, drivers)):
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
-                self._declared(source_commit)
+                self._declared(source_commit, Work.EXECUTION)
                 self._owners()
 
     def request(self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str) -> Request | None:
@@ -83,7 +83,7 @@ class ClaimGuard:
             request = Request(self._local.get(identity.name, new), work, {})
             try:
                 wanted = document_claims(self._units, document) or {}
-                request = replace(request, wanted=wanted, declared=self._declared(source_commit))
+                request = replace(request, wanted=wanted, declared=self._declared(source_commit, work))
                 error = self._conflict(request) or self._possible_successor(request, document)
             except NylError as failure:
                 error = failure.about(environment=identity.environment, unit=identity.name)
@@ -164,9 +164,18 @@ class ClaimGuard:
         for name in competing & self._others.keys() & self._units.workspace.worktree.environments.keys():
             self._others[name] = environment_claimants(self._states, name)
 
-    def _declared(self, source_commit: str) -> tuple[Claimant, ...]:
+    def _declared(self, source_commit: str, work: Work) -> tuple[Claimant, ...]:
+        """Return the declarations at the source commit and at HEAD.
+
+        An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
+        """
         commits = dict.fromkeys((source_commit, self._units.workspace.head or source_commit))
-        return tuple(unit for commit in commits for unit in self._declared_at(commit))
+        return tuple(
+            unit
+            for commit in commits
+            for unit in self._declared_at(commit)
+            if commit == source_commit or work is Work.TEARDOWN or unit.environment != self._units.environment
+        )
 
     def _declared_at(self, commit: str) -> tuple[Claimant, ...]:
         if commit not in self._declarations:

@@ -57,6 +57,15 @@ def test_renamed_unit_is_refused_until_it_declares_moved_from(any_version):
     assert resource_ids(world) == before
 
 
+def test_rollback_past_a_rename_adopts_the_forgotten_state(applied):
+    before, rollback = resource_ids(applied), ("--source", applied.git("rev-parse", "HEAD"), "--allow-teardown")
+    stack(applied.remove("units/db.yaml"), "database", movedFrom="db").commit()
+    applied.reconcile()
+    applied.reconcile(*rollback, exits=3)
+    applied.nyl("state", "forget", "-e", "dev", "--unit", "database")
+    assert (applied.reconcile(*rollback).verdicts(), resource_ids(applied)) == ({"db": "executed"}, before)
+
+
 def test_copied_backend_does_not_touch_a_held_unit_of_another_environment(any_version):
     world, before = any_version, resource_ids(any_version)
     world.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "incident")
