@@ -92,8 +92,8 @@ def _unpermitted(environment: str, unit: str, document: DesiredUnit, decision: T
             f"{forget}; if the two units are unrelated, run `nyl teardown -e {environment} --unit {unit}`",
         )
     unapproved = f", and {decision.reason}" if decision.reason else ""
-    options = "--allow-teardown" + (f" and {_approving(unit, decision)}" if unapproved else "")
-    tear_down = f"pass {options} to nyl reconcile to tear it down"
+    options = "--allow-teardown" + (f" {_approving(unit, decision)}" if unapproved else "")
+    tear_down = f"run `nyl reconcile -e {environment} {options}` to tear it down"
     if _changed_kind(document):
         why, fix = "changed its kind", f"restore its former kind to keep it, {forget}, or {tear_down}"
     else:

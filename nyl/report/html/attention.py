@@ -153,7 +153,8 @@ def _attestations(
             fix = f"deploy a fix, or record a new result with {command}"
             yield Item(Tone.BAD, "fail", environment, unit, f"Attestation {name} failed", fix, attestation.reason)
         elif attestation.status is AttestationStatus.PENDING and is_deployed:
-            fix = f"once the check passes, run {command}" if external else f"run {command}"
+            reapply = f"`nyl reconcile {scope} --reapply --reason TEXT` if only an execution reports it"
+            fix = f"once the check passes, run {command}" if external else f"run {command}, or {reapply}"
             yield Item(Tone.WAIT, "pending", environment, unit, f"Attestation {name} has no result", fix)
 
 
@@ -161,7 +162,7 @@ def _promotions(section: EnvironmentReport) -> Iterator[Item]:
     name = section.environment
     for promotion in section.promotions:
         if promotion.record and not promotion.record.applied:
-            message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied yet"
+            message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
             yield Item(Tone.WAIT, "promoted", name, "", message, f"run `nyl reconcile -e {name}`")
         if promotion.ready:
             message = f"Commit {promotion.ready.source_commit[:8]} of {promotion.source_environment} can be promoted"
@@ -172,6 +173,11 @@ def _remaining_work(section: EnvironmentReport) -> Iterator[Item]:
     """Summarize the waiting units that no diagnostic explains."""
     name, explained = section.environment, {diagnostic.unit for diagnostic in section.diagnostics}
     reconcile = f"review `nyl plan -e {name}`, then run `nyl reconcile -e {name}`"
+    ready = (unit for unit in section.units if unit.verdict is UnitState.READY and unit.unit not in explained)
+    if unevaluated := [unit.unit for unit in ready if unit.receipt == "current"]:
+        explained.update(unevaluated)
+        message = f"{counted(len(unevaluated), 'deployed unit')} not evaluated: {enumerated(unevaluated, _MAX_NAMES)}"
+        yield Item(Tone.WAIT, "not evaluated", name, "", message, f"check for changes with `nyl plan -e {name}`")
     for state, description, fix in (
         (UnitState.READY, "ready to run", reconcile),
         (UnitState.PENDING_TEARDOWN, "to tear down", reconcile),

@@ -150,7 +150,7 @@ def test_an_approved_teardown_starts() -> None:
 def test_both_permissions_that_a_teardown_lacks_are_named() -> None:
     section = careful().run().section(Landed(None, None), ())
     (waits,) = [each for each in section.diagnostics if each.unit == "careful"]
-    assert "--allow-teardown and --approve careful" in waits.fix
+    assert "--allow-teardown --approve careful" in waits.fix
 
 
 def test_a_teardown_that_would_change_something_else_did_not_begin() -> None:

@@ -31,6 +31,11 @@ def test_only_http_urls_without_credentials_appear(url: str, linked: bool) -> No
     assert (url in html_text(status(runs=(RecentRun("dev", NOW, "reconcile", "ci", runner=url),)))) == linked
 
 
+def test_an_unevaluated_unit_is_not_called_ready_to_run() -> None:
+    page = html_text(status(section(unit("web", UnitState.READY, receipt="current"))))
+    assert ("1 deployed unit not evaluated" in page, "ready to run" in page) == (True, False)
+
+
 def test_mass_failures_are_counted() -> None:
     page = html_text(status(environment("dev", {f"unit-{number}": "failed" for number in range(100)})))
     assert page.count("nyl recover") == 25

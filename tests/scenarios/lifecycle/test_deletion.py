@@ -59,7 +59,8 @@ def test_units_that_leave_wait_or_are_kept_and_the_report_is_the_page_s(story: W
         "\n"
         "warning NYL-TEARDOWN-PENDING (cache)\n"
         "  unit cache of dev left the ownership set; its teardown waits for --allow-teardown\n"
-        "  fix: pass --allow-teardown to nyl reconcile to tear it down, restore it in source to keep it, or let it go "
+        "  fix: run `nyl reconcile -e dev --allow-teardown` to tear it down, "
+        "restore it in source to keep it, or let it go "
         "without a teardown with `nyl state forget -e dev --unit cache`\n"
     )
     assert story.ran() == []
