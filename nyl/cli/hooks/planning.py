@@ -22,13 +22,16 @@ from nyl.report.text import report_chunks
 def show_plan(around: Surroundings, root: Path, checked: CheckedProject) -> Exit:
     """Print a pushed project's plans to stderr. Fail only for leaving units with `hooks.block_on_leaving`."""
     hooks = checked.config.hooks
-    report = _plan(around, root, checked)
+    report, promoted = _plan(around, root, checked)
     for chunk in report_chunks(report):
         write_err(chunk)
     warnings = [replace(diagnostic, severity=Severity.WARNING) for diagnostic in report.all_diagnostics]
     write_err(diagnostics_text(warnings))
     leaving = sorted(
-        f"{section.environment}/{unit.unit}" for section in report.environments for unit in section.leaving
+        f"{section.environment}/{unit.unit}"
+        for section in report.environments
+        if section.environment not in promoted
+        for unit in section.leaving
     )
     if not (leaving and hooks.block_on_leaving):
         return Exit.OK
@@ -36,15 +39,17 @@ def show_plan(around: Surroundings, root: Path, checked: CheckedProject) -> Exit
     return Exit.ERROR
 
 
-def _plan(process: Surroundings, root: Path, checked: CheckedProject) -> Report:
+def _plan(process: Surroundings, root: Path, checked: CheckedProject) -> tuple[Report, set[str]]:
+    """Return the plan, and the environments that run from a promoted commit, which no push changes."""
     try:
         workspace = Workspace.open(root / checked.folder, process.environ, process.clock, lambda event: None)
         known, unknown = _split_environments(workspace, checked.config.hooks.plan)
         request = PlanRequest(Selection(known), source=SourceChoice(proposal=Proposal(checked.commit)))
         report = plan(workspace, request) if known else Report(ReportKind.PLAN)
     except NylError as error:
-        return Report(ReportKind.PLAN, diagnostics=error.diagnostics)
-    return replace(report, diagnostics=(*report.diagnostics, *unknown))
+        return Report(ReportKind.PLAN, diagnostics=error.diagnostics), set()
+    promoted = {name for name in known if workspace.worktree.environments[name].source.promotion_path}
+    return replace(report, diagnostics=(*report.diagnostics, *unknown)), promoted
 
 
 def _split_environments(workspace: Workspace, names: Iterable[str]) -> tuple[tuple[str, ...], tuple[Diagnostic, ...]]:

@@ -157,7 +157,11 @@ def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | 
     states, selected = _batch(workspace, names)
     read = _snapshot if names else _recorded
     return [
-        {"environment": name, "applied": is_applied(record, snapshot), **codec.plain(codec.PROMOTION_RECORD, record)}
+        {
+            "environment": name,
+            "applied": is_applied(record, snapshot, environment_named(workspace, name)),
+            **codec.plain(codec.PROMOTION_RECORD, record),
+        }
         for name in selected
         if (snapshot := read(states, name, revision))
         for record in sorted(snapshot.promotions.values(), key=lambda record: record.sequence)

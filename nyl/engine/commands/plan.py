@@ -19,7 +19,7 @@ from nyl.engine.model.requests import PlanRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.model.selection import check_unit_names, units_by_environment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
-from nyl.engine.prepare.promoted import applied_sequence
+from nyl.engine.prepare.promoted import applied_sequence, restores_promoted_commit
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.recovery.ledger import written_documents
 from nyl.engine.reporting.verdicts import plan_verdict
@@ -159,6 +159,8 @@ def _changes_state(survey: Survey) -> bool:
     prepared, ledger = survey.prepared, survey.ledger
     stored = survey.snapshot.environment_record
     if applied_sequence(prepared, survey.snapshot) not in (None, stored and stored.applied_promotion_sequence):
+        return True
+    if restores_promoted_commit(prepared, survey.snapshot):
         return True
     facts = RunFacts(prepared.name, "", prepared.source.commit, prepared.source.revision, "")
     for name, resolution in survey.resolutions.items():

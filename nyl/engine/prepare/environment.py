@@ -132,7 +132,9 @@ def render_environment(
         raise NylError(
             Code.ENVIRONMENT_UNKNOWN,
             f"The source commit {source.commit} does not declare Environment {declared.name}.",
-            f"commit {declared.location.file}, or choose a source commit that has it",
+            f"promote a commit that declares it with `nyl promote {source.promotion.path}`"
+            if source.promotion
+            else f"commit {declared.location.file}, or choose a source commit that has it",
             environment=declared.name,
         )
     environment = replace(

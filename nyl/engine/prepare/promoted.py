@@ -119,3 +119,9 @@ def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> 
     if prepared.environment.source.promotion_path is not None and prepared.source.promotion is None:
         return None
     return max((record.sequence for record in snapshot.promotions.values()), default=None)
+
+
+def restores_promoted_commit(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
+    """Return whether the promoted commit replaces another recorded one, such as a hotfix."""
+    source, stored = prepared.source, snapshot.environment_record
+    return source.promotion is not None and stored is not None and stored.source_commit != source.commit

@@ -1,6 +1,6 @@
 """Choose the state that `nyl promote` copies, or refuse the promotion."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from datetime import timedelta
 from itertools import islice
 
@@ -9,6 +9,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.core.wording import enumerated
 from nyl.engine.model.requests import ApprovalChoice
 from nyl.engine.promotion.qualification import Requirements, missing_evidence
@@ -53,11 +54,22 @@ class Search(Struct, frozen=True):
     states: SettledStates
     records: Mapping[str, PromotionRecord]
     now: Instant
+    declared_paths: Collection[str]
 
     @property
     def record(self) -> PromotionRecord | None:
         """The path's current record."""
         return self.records.get(self.path.name)
+
+    @property
+    def previous(self) -> PromotionRecord | None:
+        """The record that defines a rollback. A new path continues a removed one between the same environments."""
+        removed = (
+            record
+            for name, record in self.records.items()
+            if name not in self.declared_paths and record.state.environment == self.path.from_environment
+        )
+        return self.record or max(removed, key=lambda record: record.sequence, default=None)
 
     @property
     def requirements(self) -> Requirements:
@@ -84,15 +96,15 @@ class Search(Struct, frozen=True):
         return missing_evidence(state, self.requirements, self.now)
 
     def _candidates(self) -> Iterator[SettledState]:
-        request = self.request
+        request, previous = self.request, self.previous
         if request.state_revision is not None:
             yield from filter(None, [self.states.named(request.state_revision)])
         elif request.revision is not None:
             yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
         else:
             for state in islice(self.states, SEARCHED_STATES):
-                is_last = self.record is not None and self.record.state.desired_commit == state.desired_commit
-                if not is_last or state is self.states.current:
+                is_last = previous is not None and previous.state.desired_commit == state.desired_commit
+                if not is_last or self.record is None or state is self.states.current:
                     yield state
                 if is_last:
                     return
@@ -111,7 +123,7 @@ def decide(search: Search) -> Promotion | None:
 
     Raises NYL-PROMOTE-STALE, NYL-PROMOTE-ROLLBACK and NYL-PROMOTE-NO-EVIDENCE, in that order of precedence.
     """
-    request, record, state = search.request, search.record, search.find()
+    request, record, state = search.request, search.previous, search.find()
     if state is not None and search.is_promoted(state):
         return None
     sequence = 1 + max((other.sequence for other in search.records.values()), default=0)
@@ -127,13 +139,15 @@ def decide(search: Search) -> Promotion | None:
         raise _unconfirmed_rollback(search.path, record, rollback)
     if state is None:
         raise _no_evidence(search)
+    if record and record is not search.record and record.state.desired_commit == state.desired_commit:
+        rollback = record.rollback  # only the path's name changed
     return Promotion(state, sequence, rollback)
 
 
 def _is_rollback(search: Search, state: SettledState | None) -> bool:
-    if state is None or search.record is None or not search.request.names_state:
+    if state is None or search.previous is None or not search.request.names_state:
         return False
-    recorded = search.states.named(search.record.state.desired_commit)
+    recorded = search.states.named(search.previous.state.desired_commit)
     return recorded is not None and state.position > recorded.position
 
 
@@ -159,7 +173,7 @@ def _no_evidence(search: Search) -> NylError:
         if search.requirements.level is EvidenceLevel.ATTESTED and not newest.declared:
             fix = f"reconcile {source} at a commit that declares attestations, or {fix}"
         elif newest.ended_at is None:
-            fix = f"record passing results with `nyl verify` or `nyl attest`, wait for any soak time, or {fix}"
+            fix = f"{_evidence_fix(search, newest)}, or {fix}"
     elif request.state_revision is not None:
         message = f"Commit {request.state_revision} is not a settled state of {source}."
     elif request.revision is not None:
@@ -171,3 +185,15 @@ def _no_evidence(search: Search) -> NylError:
         message += f" {unsettled_reason(search.states)}"
         fix = f"run `nyl reconcile -e {source}` until all units are current, then promote again"
     return NylError(Code.PROMOTE_NO_EVIDENCE, message, fix)
+
+
+def _evidence_fix(search: Search, state: SettledState) -> str:
+    source = search.path.from_environment
+    if missing_evidence(state, replace(search.requirements, soak_time=None), search.now):
+        return (
+            "record passing results with `nyl attest` or `nyl verify`; if a unit reports them only when it executes, "
+            f"run `nyl reconcile -e {source} --unit UNIT --reapply --reason TEXT`"
+        )
+    if state.soaked_until(search.now) < search.now:
+        return f"check the unfinished run with `nyl status -e {source}`"
+    return "wait until the soak time ends"

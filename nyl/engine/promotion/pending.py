@@ -9,7 +9,7 @@ from nyl.engine.model.results import EnvironmentReport, PendingPromotion, Promot
 from nyl.engine.promotion.decision import PromoteRequest, Search
 from nyl.engine.promotion.states import SettledState, SettledStates
 from nyl.engine.promotion.unsettled import unsettled_reason
-from nyl.project.resources import PromotionPath
+from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -30,36 +30,39 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
     """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
     workspace, status = states.workspace, PromotionStatus(path.name, path.from_environment)
     try:
-        store, target = states.read(environment_named(workspace, path.to_environment))
+        environment = environment_named(workspace, path.to_environment)
+        store, target = states.read(environment)
         target = store.read_at(revision) if revision else target
         if record := target.promotions.get(path.name):
-            status = replace(status, record=_summary(record, target))
+            status = replace(status, record=_summary(record, is_applied(record, target, environment)))
         if revision:
             return status
-        if record and not is_applied(record, target):
+        if status.record and not status.record.applied:
             status = replace(status, command=f"nyl reconcile -e {path.to_environment}")
         store, source = states.read(environment_named(workspace, path.from_environment))
         store.check_project(source)
-        settled = SettledStates(store, source)
+        settled, declared = SettledStates(store, source), workspace.worktree.promotion_paths
         return _with_pending(
-            status, Search(path, PromoteRequest(path.name), settled, target.promotions, workspace.clock.now())
+            status, Search(path, PromoteRequest(path.name), settled, target.promotions, workspace.clock.now(), declared)
         )
     except NylError as error:
         return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
 
 
-def is_applied(record: PromotionRecord, target: StateSnapshot) -> bool:
-    """Return whether a reconcile of the target has used a record."""
-    applied = target.environment_record.applied_promotion_sequence if target.environment_record else None
-    return record.sequence <= (applied or 0)
+def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
+    """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
+    stored = target.environment_record
+    if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
+        return False
+    return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
 
 
-def _summary(record: PromotionRecord, target: StateSnapshot) -> PromotionSummary:
+def _summary(record: PromotionRecord, applied: bool) -> PromotionSummary:
     return PromotionSummary(
         record.sequence,
         record.source_commit,
         record.state.desired_commit,
-        is_applied(record, target),
+        applied,
         record.rollback,
         record.evidence.level,
         tuple(record.requested.get("by", ())),
@@ -74,7 +77,7 @@ def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
     newest = search.newest
     if newest is None or search.is_promoted(newest):
         return status
-    if search.record and search.record.rollback:
+    if search.previous and search.previous.rollback:
         # The version that was rolled back may still qualify, so never call it ready.
         waits_for = (*search.missing(newest), "after a rollback, `nyl promote` requires --revision and --reason")
         return replace(status, waiting=_pending(newest, waits_for))

@@ -129,10 +129,10 @@ class _Promoter:
         workspace, request = self.workspace, self.request
         if request.revision is not None:
             request = replace(request, revision=_commit_id(workspace, request.revision))
-        search = Search(self.path, request, self._source, snapshot.promotions, now)
+        search = Search(self.path, request, self._source, snapshot.promotions, now, workspace.worktree.promotion_paths)
         if search.requirements.level is EvidenceLevel.ATTESTED:
             self._check_attestable()
-        promotion, previous = decide(search), _document(search.record)
+        promotion, previous = decide(search), _document(search.previous)
         if promotion is None:
             return Change(details={"outcome": "unchanged", "record": previous, "previous": previous})
         for commit in dict.fromkeys((str(workspace.head), promotion.state.settled.source_commit)):

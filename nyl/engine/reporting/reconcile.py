@@ -24,7 +24,7 @@ from nyl.engine.execution.records import (
 )
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.promoted import applied_sequence
+from nyl.engine.prepare.promoted import applied_sequence, restores_promoted_commit
 from nyl.engine.recovery.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.recovery.takeover import describe_breaks
 from nyl.engine.reporting.commit_message import RunDescription, headline, summary, trailers
@@ -177,7 +177,13 @@ class Conclusion(Struct, frozen=True, dict=True):
             consumes=self.consumption,
         )
         stored, writes = self.ledger.snapshot.environment_record, not transition.empty
-        if desired or self.ledger.renames or needs_write(stored, record, settles=self._settles, writes=writes):
+        restores = self._applied_sequence is not None and restores_promoted_commit(self.prepared, self.ledger.snapshot)
+        if (
+            desired
+            or restores
+            or self.ledger.renames
+            or needs_write(stored, record, settles=self._settles, writes=writes)
+        ):
             transition = replace(transition, environment=record)
         return with_renames(transition, self.ledger)
 

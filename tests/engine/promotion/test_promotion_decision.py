@@ -104,7 +104,7 @@ def test_the_first_applicable_row_decides(history, options, expected):
             values = {"old": SimpleNamespace(value=1)} if "+" in word else {}
             records["path"] = SimpleNamespace(sequence=1, state=states[-1], values=values, rollback="!" in word)
     try:
-        promotion = decide(Search(PATH, PromoteRequest("path", **options), states, records, NOW))
+        promotion = decide(Search(PATH, PromoteRequest("path", **options), states, records, NOW, records.keys()))
         outcome = promotion.state.desired_commit + " rollback" * promotion.rollback if promotion else "unchanged"
     except NylError as error:
         outcome = error.diagnostic.code.value

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.support.faults import crashes
 from tests.support.worlds import pipeline
 from tests.support.worlds.ci_clones import actions_checkout, serve_origin
 from tests.support.worlds.copies import copied
@@ -142,3 +143,51 @@ def test_status_succeeds_with_an_unreadable_source(pending):
 )
 def test_invalid_options_are_usage_errors(world, arguments):
     assert "NYL-USAGE" in world.nyl("promote", PATH, *arguments.split(), exits=1).stderr
+
+
+def rename(world: World, old: str, new: str) -> None:
+    for name in ("path.yaml", "environments/staging.yaml"):
+        world.write(name, (world.project / name).read_text().replace(old, new))
+    world.commit()
+
+
+def test_a_renamed_path_does_not_undo_a_rollback(pending):
+    rollback = ("--revision", pending.git("rev-parse", "HEAD^"), "--reason", "v2 is slow")
+    promote(pending)
+    promote(pending, *rollback)
+    rename(pending, PATH, "release")
+    assert path_status(pending)["ready"] is None
+    assert pending.report("promote", "release", exits=2).codes == {"NYL-PROMOTE-ROLLBACK"}
+    pending.nyl("promote", "release", *rollback)
+    assert pending.report("promote", "release", exits=2).codes == {"NYL-PROMOTE-ROLLBACK"}
+
+
+def test_a_record_survives_a_move_and_a_rename_of_the_target(pending):
+    pending.reconcile("-e", "staging")
+    before, state = record(pending), {"desiredRef": "state", "observedRef": "state", "path": "moved"}
+    spec = {"unitSelector": {"matchLabels": {"in": "staging"}}, "source": {"fromPromotion": {"path": PATH}}}
+    pending.environment("staging", state=state, **spec).commit()
+    pending.nyl("state", "move", "-e", "staging", "--from", pending.origin)
+    pending.remove("environments/staging.yaml").environment("live", state=state, **spec)
+    declare_path(pending, to={"environment": "live"}).commit()
+    pending.nyl("state", "move", "-e", "live", "--from-environment", "staging")
+    listed = pending.report("get", "promotions").json["details"]["promotions"]
+    assert listed == [{**before, "environment": "live", "applied": True}]
+    assert f"nyl promote {PATH}" in pending.reconcile("-e", "live", exits=1).diagnostics[0]["fix"]
+    pending.reconcile()
+    assert promote(pending).json["details"]["record"]["sequence"] == 2
+
+
+def test_soak_time_stops_at_the_start_of_a_live_or_unimported_run(pending):
+    declare_path(pending, requiredSoakTime="2h").commit()
+    assert "wait until" in promote(pending, exits=2).diagnostics[0]["fix"]
+    pipeline.commit_version(pending, "v3", crashes.waits(pending))
+    run = crashes.start_until(pending, ["build"])
+    try:
+        (live,) = promote(pending, exits=2).diagnostics
+    finally:
+        crashes.kill(run)
+        crashes.open_gate(pending)
+    assert "run stopped it at" in live["message"]
+    pending.nyl("lease", "break", "-e", "dev", "--reason", "killed")
+    assert promote(pending, exits=2).diagnostics[0] == live

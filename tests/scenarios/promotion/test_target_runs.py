@@ -114,3 +114,19 @@ def test_a_promotion_just_before_the_lease_replaces_commit_and_values(pending: W
     assert (section["units"]["deploy"]["result"], section["recovered"]) == ("executed", ["slow"] * takes_over)
     assert (pending.ran(), applied(pending), crashes.runs(pending)) == (["deploy"], (2, newest), [])
     assert ("leaseBroken" in pending.message("desired", "staging")) is takes_over
+
+
+def test_a_promotion_is_not_applied_while_a_hotfix_replaces_it(pending: World) -> None:
+    pending.reconcile(*STAGING)
+    hotfix = ("--source", pipeline.commit_version(pending, "v1"), "--unit", "deploy", "--approve", "deploy")
+    for arguments in ((*hotfix, "--reapply", "--reason", "incident"), ()):
+        pending.reconcile(*STAGING, *arguments)
+        assert pending.report("get", "promotions").json["details"]["promotions"][0]["applied"] == (not arguments)
+
+
+def test_a_pending_teardown_in_a_target_does_not_block_pushes(pending: World) -> None:
+    pending.unit("patch", labels={"in": "staging"}, teardown=["true"], deletionPolicy="Teardown")
+    pending.reconcile(*STAGING, "--source", pipeline.commit_version(pending, "v1"))
+    pending.nyl("hooks", "install")
+    pending.write("nyl.toml", "[hooks]\nplan = ['staging']\nblock_on_leaving = true\n").commit(push=False)
+    pending.git("push", "origin", "HEAD:main")
