@@ -62,6 +62,8 @@ class ObjectReader:
         """Resolve a revision to an object ID, or None, using the persistent process."""
         if not revision or revision.startswith("-") or any(ord(character) < 32 for character in revision):
             return None
+        if peel == "^{commit}" and self._repository.would_fetch_history(revision):
+            return None
         with self._lock:
             return self._with_process(lambda stdin, stdout: _identify(stdin, stdout, revision + peel))
 

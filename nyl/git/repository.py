@@ -1,6 +1,7 @@
 """Discover a Git repository and run commands in it."""
 
 import os
+import re
 import shlex
 import threading
 from collections.abc import Mapping
@@ -16,6 +17,7 @@ from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_fa
 from nyl.git.signing import Signing
 
 _SUPPORTED = "--path-format=absolute"
+_OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 
 
 class _Places(Struct, frozen=True):
@@ -105,6 +107,25 @@ class Repository:
         except OSError:
             return False
 
+    @property
+    def may_be_partial(self) -> bool:
+        """Whether this may be a partial clone. Rules out most clones without starting Git."""
+        try:
+            text = (self.common_dir / "config").read_bytes().lower()
+        except OSError:
+            return False
+        return b"promisor" in text or b"partialclone" in text
+
+    def would_fetch_history(self, revision: str) -> bool:
+        """Check whether this is the ID of a commit that a shallow partial clone lacks.
+
+        Looking it up would make Git fetch all of its ancestors and their trees, because lazy fetches have no depth.
+        """
+        if not (_OID.fullmatch(revision) and self.is_shallow and self.may_be_partial):
+            return False
+        # `--missing` disables lazy fetches.
+        return not self.checked("rev-list", "--no-walk", "--ignore-missing", "--missing=allow-any", revision, "--")
+
     def git(
         self,
         *arguments: str,
@@ -139,7 +160,7 @@ class Repository:
 
     def resolve(self, revision: str) -> str | None:
         """Resolve a revision to a commit ID. Return None for unknown or malformed revisions."""
-        if not revision or revision.startswith("-") or "\0" in revision:
+        if not revision or revision.startswith("-") or "\0" in revision or self.would_fetch_history(revision):
             return None
         result = self.git("rev-parse", "--verify", "--quiet", "--end-of-options", revision + "^{commit}")
         return result.stdout.decode().strip() if result.code == 0 else None

@@ -57,7 +57,8 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
 
 
 def _commit(workspace: Workspace, revision: str) -> str:
-    commit = workspace.objects.resolve(revision)
+    # Validation has no fetch of its own, so the first lookup lets a partial clone fetch the commit.
+    commit = workspace.objects.resolve(revision) if workspace.objects.exists(revision) else None
     if commit is None:
         raise NylError(
             Code.SOURCE_MISSING,

@@ -44,7 +44,8 @@ class Deployed:
         repository = self._access.repository
         if fetch and repository.is_shallow and repository.resolve(self.commit) is None:
             self._access.remote.fetch_commits([self.commit], 1)
-        self.commit = base_of(repository.git("cat-file", "commit", self.commit).stdout) or self.commit
+        if not repository.would_fetch_history(self.commit):
+            self.commit = base_of(repository.git("cat-file", "commit", self.commit).stdout) or self.commit
 
     @property
     def recorded_at(self) -> float:

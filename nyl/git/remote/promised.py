@@ -9,12 +9,10 @@ from nyl.git.refs import without_credentials
 from nyl.git.remote.network import NetworkCommand, fetch_error, run_network_command
 from nyl.git.repository import Repository
 
-_SIGNS = (b"promisor", b"partialclone")
-
 
 def fetch_promised(repository: Repository, oids: Iterable[str]) -> None:
     """Fetch the given objects if a partial clone lacks them. Raises NYL-REMOTE-UNAVAILABLE."""
-    if not _may_be_partial(repository):
+    if not repository.may_be_partial:
         return
     remote = _promisor(repository)
     missing = _missing(repository, oids) if remote is not None else ()
@@ -28,7 +26,7 @@ def fetch_promised(repository: Repository, oids: Iterable[str]) -> None:
 
 def fetch_files(repository: Repository, commit: str, paths: Iterable[str] | None = None) -> None:
     """Fetch a commit's missing trees and blobs, ignoring an unknown commit. Raises NYL-REMOTE-UNAVAILABLE."""
-    if not _may_be_partial(repository):
+    if not repository.may_be_partial:
         return
     chosen = () if paths is None else ("--", *paths)
     listing = repository.git("ls-tree", "-r", "-z", "--full-tree", commit, *chosen).stdout
@@ -36,13 +34,19 @@ def fetch_files(repository: Repository, commit: str, paths: Iterable[str] | None
     fetch_promised(repository, [oid.decode() for _, kind, oid in fields if kind == b"blob"])
 
 
-def _may_be_partial(repository: Repository) -> bool:
-    """Rule out most clones without starting Git."""
-    try:
-        text = (repository.common_dir / "config").read_bytes().lower()
-    except OSError:
-        return False
-    return any(sign in text for sign in _SIGNS)
+def fetch_trees(repository: Repository, commits: Iterable[str]) -> None:
+    """Fetch the missing trees and blobs of several local commits together. Raises NYL-REMOTE-UNAVAILABLE."""
+    if not repository.may_be_partial:
+        return
+    revisions = "".join(f"{commit}\n" for commit in commits).encode()
+    command = ("rev-list", "--objects", "--no-object-names", "--no-walk", "--missing=print", "--stdin")
+    # A treeless clone can list its missing blobs only after it has received the trees.
+    for _ in range(2):
+        objects = repository.checked(*command, stdin=revisions).decode().split()
+        missing = [oid.removeprefix("?") for oid in objects if oid.startswith("?")]
+        if not missing:
+            return
+        fetch_promised(repository, missing)
 
 
 def _promisor(repository: Repository) -> str | None:

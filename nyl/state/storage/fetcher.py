@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from msgspec import Struct
 
+from nyl.git.remote.promised import fetch_trees
 from nyl.git.remote.remotes import Remote
 from nyl.git.updates import RefStore, matching
 from nyl.project.resources import StateLocation
@@ -42,6 +43,7 @@ class StateFetcher:
         complete = sorted({pattern for group in groups for pattern in group.complete})
         results, key = self._results, _Fetch(remote.description, (*tips, *complete))
         refs = remote.fetch_tips(tips, complete) if tips and self.omits_history else remote.fetch(*key.patterns)
+        fetch_trees(remote.repository, refs.values())
         results.pop(key, None)
         results[key] = refs
         return matching(refs, (*own.tips, *own.complete))
