@@ -28,6 +28,7 @@ class Wire:
     """A remote whose answers a test can lose: the push is made, and nobody hears of it."""
 
     def __init__(self, runner: Runner) -> None:
+        self.repository = runner.repository
         self._remote = runner.parts.remote
         self.lose_answers = False
         self.before_push: Callable[[], object] = lambda: None
