@@ -76,7 +76,7 @@ class Invocation:
     def with_latest_promotion(self, name: str, attempt: Callable[[], _Result]) -> _Result:
         """Call `attempt`. If it finds a new promotion under the lease, render that commit and call it again.
 
-        Each attempt takes the lease anew, because a run records its source commit when it starts.
+        Each attempt takes a new lease, because a run records its source commit when it starts.
         """
         for _ in range(_RESELECTIONS):
             try:
