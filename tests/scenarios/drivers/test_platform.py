@@ -214,7 +214,7 @@ def test_a_run_that_dies_behind_an_effect_is_made_good(
 ) -> None:
     before = effect(running)
     running.change(path, old, new)
-    die_in(running, f"after work on {unit}", "reconcile", "-e", "dev")
+    die_in(running, f"after work on {unit}", "reconcile", "-e", "dev", "--concurrency", "1")
     made = effect(running)
     assert made != before
     again = running.reconcile()

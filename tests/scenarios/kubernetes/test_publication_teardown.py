@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.faults.crashes import die_in
 from tests.support.kubernetes.argocd import Applications
 from tests.support.kubernetes.project import CLUSTER, GROUP
 from tests.support.kubernetes.tools import kubectl, tool_path
 from tests.support.process.forks import KILLED, Faults, Forks
 from tests.support.process.processes import Invocation
-from tests.support.process.warm import run_warm
 from tests.support.servers.kube_api import CONTEXT, KubeApi
 from tests.support.worlds.copies import copied
 from tests.support.worlds.publications import PublicationWorld
@@ -41,10 +41,8 @@ def removable(world: World, name: str) -> None:
 
 
 def killed(world: World, point: str, *arguments: str) -> None:
-    """A run that dies at a fault point; its lease is broken then."""
-    call = ("reconcile", "-e", "dev", *arguments)
-    run_warm(call, cwd=world.project, environ=world.environ, exits=(KILLED,), timeout=60, faults=Faults(die_at=point))
-    world.nyl("lease", "break", "-e", "dev", "--reason", "killed")
+    """Kill a run at a fault point. With one slot, no other unit is running then."""
+    die_in(world, point, "reconcile", "-e", "dev", "--concurrency", "1", *arguments)
 
 
 def progress(world: World) -> object:
@@ -103,7 +101,7 @@ def test_a_publication_waits_between_its_phases_until_somebody_confirms_the_remo
 
 
 def test_a_kill_after_the_first_phase_was_pushed_is_taken_up_where_it_was(estate: PublicationWorld) -> None:
-    killed(estate, "after publication push #1", "--allow-teardown")
+    killed(estate, "after publication push", "--allow-teardown")
     assert f"prod/{WEB}" not in files(estate)
     head = estate.head()
     again = estate.reconcile("--allow-teardown", exits=2)
@@ -132,7 +130,7 @@ def test_a_kill_in_the_second_phase_is_taken_up_as_well_and_says_how_the_wait_en
 def test_a_kill_after_a_removal_was_checkpointed_leaves_a_run_that_can_be_taken_over(
     estate: PublicationWorld,
 ) -> None:
-    killed(estate, "after work on image #1", "--allow-teardown", "--allow-incomplete")
+    killed(estate, "after work on image", "--allow-teardown", "--allow-incomplete")
     taken = estate.reconcile("--allow-teardown", exits=4)
     assert (results(taken)["kubernetes"], results(taken)["image"]) == ("removed", "uncertain")
     assert files(estate) == {"README.md", "prod/notes.txt"}
