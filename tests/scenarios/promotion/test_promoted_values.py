@@ -89,3 +89,13 @@ def test_a_release_input_receives_a_promoted_value_of_its_type(tmp_path: Path) -
     world.nyl("validate")
     world.reconcile(*STAGING)
     assert "app-v2" in world.published()
+
+
+def test_a_literal_key_that_an_earlier_version_stored_reaches_the_teardown(world: World) -> None:
+    seen = world.tmp / "inputs"
+    world.environment().unit("app", values={"data": {"placeholder": 1}}, teardown=f'cp "$NYL_INPUTS" {seen}')
+    world.initialise().reconcile()
+    world.edit_state("desired/units/app.yaml", "placeholder", "fromPromotion")
+    world.remove("units/app.yaml").commit()
+    world.reconcile("--allow-teardown")
+    assert yaml.safe_load(seen.read_text()) == {"data": {"fromPromotion": 1}}

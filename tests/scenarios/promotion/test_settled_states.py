@@ -2,6 +2,7 @@
 
 import pytest
 
+from nyl.core.ids import new_id
 from tests.support.faults.crashes import die_in
 from tests.support.worlds.ci_clones import serve_origin, shallow_clone
 from tests.support.worlds.declarations import command, resource
@@ -158,3 +159,17 @@ def test_history_and_state_commands_cover_promotion_records(world):
     world.git("commit", "-qm", "Rename a record", cwd=edited)
     world.git("push", "-q", cwd=edited)
     assert "does not match its file name" in world.report("state", "check", "-e", "prod", exits=1).stdout
+
+
+@pytest.mark.parametrize("ref", ["desired", "observed"])
+def test_settled_counts_as_absent_after_a_write_that_did_not_maintain_it(world, ref):
+    deploy(world)
+    if ref == "desired":
+        world.edit_state("desired/environment.yaml", "\nsourceCommit: .*", f"\nsourceCommit: '{world.commit()}'")
+    else:
+        world.edit_state("observed/units/web.yaml", world.stored("observed/units/web.yaml")["receipt"]["run"], new_id())
+    assert [state["current"] for state in states(world)] == [False]
+    stale = world.report("attest", "-e", "dev", "--name", "qa", "--result", "pass", exits=2)
+    assert stale.codes == {"NYL-ATTESTATION-STALE"}
+    world.forget().reconcile()
+    assert ([state["current"] for state in states(world)], world.ran()) == ([True, False], [])

@@ -7,9 +7,11 @@ import pytest
 
 from tests.support.faults import crashes
 from tests.support.faults.gates import Gate, wait_until
-from tests.support.worlds import pipeline
+from tests.support.tools import tofu
+from tests.support.worlds import pipeline, stacks
 from tests.support.worlds.ci_clones import actions_checkout, serve_origin
 from tests.support.worlds.copies import copied
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.pipeline import PATH, promote
 from tests.support.worlds.world import World
 
@@ -130,3 +132,49 @@ def test_a_pending_teardown_in_a_target_does_not_block_pushes(pending: World) ->
     pending.nyl("hooks", "install")
     pending.write("nyl.toml", "[hooks]\nplan = ['staging']\nblock_on_leaving = true\n").commit(push=False)
     pending.git("push", "origin", "HEAD:main")
+
+
+def test_approvals_holds_and_teardown_permission_apply_after_a_rollback(unpromoted: World) -> None:
+    world, labels, commits = unpromoted, {"in": "staging"}, []
+    for version in ("v1", "v2"):
+        world.unit("gated", labels=labels, arguments=[version], approval="manual")
+        commits.append(pipeline.release(world, version))
+        promote(world)
+        world.reconcile(*STAGING, "--approve", "gated")
+        world.unit("added", labels=labels, teardown=["./scripts/added.sh"])
+    world.forget().nyl("hold", *STAGING, "--unit", "deploy")
+    promote(world, "--revision", commits[0], "--reason", "v2 is broken")
+    verdicts = world.reconcile(*STAGING, exits=2).verdicts("staging")
+    assert (verdicts, world.ran()) == (
+        {"gated": "awaiting-approval", "deploy": "held", "added": "pending-teardown"},
+        [],
+    )
+    world.nyl("resume", *STAGING, "--unit", "deploy")
+    world.reconcile(*STAGING, "--approve", "gated", "--allow-teardown")
+    assert (sorted(world.ran()), applied(world)) == (["added", "deploy", "gated"], (3, commits[0]))
+
+
+def test_exec_uses_the_promoted_module(unpromoted: World) -> None:
+    tofu()
+    spec = {"source": {"path": "stacks/a"}, "backend": {"path": str(stacks.tfstate(unpromoted, "a"))}}
+    unpromoted.write("units/a.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "a", spec, {"in": "staging"}))
+    pipeline.release(stacks.module(unpromoted, "a"), "v1")
+    promote(unpromoted)
+    stacks.module(unpromoted, "a", count=2).commit()
+    unpromoted.reconcile(*STAGING)
+    unpromoted.nyl("hold", *STAGING, "--unit", "a")
+    assert "No changes" in unpromoted.nyl("exec", *STAGING, "--unit", "a", "--", "plan").stdout
+    assert len(stacks.resource_ids(unpromoted)) == 1
+
+
+def test_source_and_target_can_each_have_their_own_state_repository(world: World) -> None:
+    for name, spec in (("dev", {}), ("staging", {"source": {"fromPromotion": {"path": PATH}}})):
+        world.git("init", "-q", "--bare", world.tmp / f"{name}.git")
+        state = {"repository": {"repoURL": f"file://{world.tmp}/{name}.git"}}
+        world.environment(name, unitSelector={"matchLabels": {"in": name}}, state=state, **spec)
+    pipeline.commit_version(pipeline.declare_path(world), "v1")
+    world.initialise("dev", "staging").reconcile()
+    pipeline.commit_version(world, "v2")
+    promote(world, cwd=world.clone("promoter", "--depth=1"))
+    world.reconcile(*STAGING, cwd=world.clone("runner", "--depth=1"))
+    assert (world.ran(), world.state_refs()) == (["build", "deploy"], {})

@@ -61,7 +61,7 @@ def test_a_chain_takes_one_push_per_unit(world: World, server: HttpGit) -> None:
 
 
 def test_environments_share_fetches_and_pushes(world: World, server: HttpGit) -> None:
-    names = [f"e{index}" for index in range(3)]
+    names = [f"e{index}" for index in range(20)]
     for name in names:
         role = "producer" if name == "e0" else "consumer"
         world.environment(name, {"all": "yes"}, unitSelector={"matchLabels": {"role": role}})

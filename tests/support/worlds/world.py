@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import textwrap
@@ -152,6 +153,14 @@ class World:
         where = self.origin if self.origin.exists() else self.root
         text = self.git("show", f"refs/heads/nyl/{environment}/{ref}:{path}", cwd=where)
         return yaml.safe_load(text)
+
+    def edit_state(self, path: str, pattern: str, replacement: str) -> None:
+        """Replace a regular expression in a state document of `dev`, as another nyl version would."""
+        ref = path.partition("/")[0]
+        clone = self.clone(self.state(ref), f"--branch=nyl/dev/{ref}")
+        (clone / path).write_text(re.sub(pattern, replacement, (clone / path).read_text()))
+        self.git("commit", "-qam", "Edit the state", cwd=clone)
+        self.git("push", "-q", cwd=clone)
 
     def message(self, ref: str = "observed", environment: str = "dev") -> str:
         """The message of a state ref's newest commit."""
