@@ -7,9 +7,10 @@ A unit is checked twice. `request` checks the claims that follow from its source
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
+from itertools import chain
 from threading import Lock
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -23,7 +24,7 @@ from nyl.engine.ownership.recorded import (
     recorded_claimant,
     unfinished_claimants,
 )
-from nyl.engine.ownership.rules import Claimant
+from nyl.engine.ownership.rules import Claimant, ClaimIndex, Declarations
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.recovery.ledger import Ledger
 from nyl.state.model.documents import Claims, DesiredUnit, Work
@@ -37,7 +38,7 @@ class Request(Struct, frozen=True):
     """The unit with the claims that it had before."""
     work: Work
     wanted: Claims
-    declared: tuple[Claimant, ...] = ()
+    declared: ClaimIndex = field(default_factory=ClaimIndex)
     """The declarations that were checked with it."""
     confirmed: bool = False
     """Whether the driver reported `wanted` at run time."""
@@ -61,8 +62,11 @@ class ClaimGuard:
         self._units = units
         self._lock = Lock()
         self._local: dict[str, Claimant] = {}
+        self._ever_local = ClaimIndex()
+        """Every value that `_local` has had. It only narrows the search."""
         self._unfinished: list[Claimant] = []
-        self._declarations: dict[str, tuple[Claimant, ...]] = {}
+        self._declarations: dict[str, Declarations] = {}
+        self._indexes: dict[tuple[str, Work], ClaimIndex] = {}
         self.requests: dict[str, Request] = {}
 
     def preload(self, drivers: Iterable[Driver], source_commit: str) -> None:
@@ -70,10 +74,10 @@ class ClaimGuard:
         if any(map(has_claims, drivers)):
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
                 self._declared(source_commit, Work.EXECUTION)
-                self._owners()
+                self._foreign()
 
     def request(self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str) -> Request | None:
-        """Check and reserves a unit's static claims. Returns None if its driver declares no claims."""
+        """Check and reserve a unit's static claims. Return None if its driver declares no claims."""
         identity = document.unit
         if not has_claims(self._units.workspace.recorded_driver(identity)):
             return None
@@ -88,11 +92,11 @@ class ClaimGuard:
             except NylError as failure:
                 error = failure.about(environment=identity.environment, unit=identity.name)
             request = self.requests[identity.name] = replace(request, error=error)
-            self._local[identity.name] = replace(request.unit, claims=request.reserved)
+            self._set_local(replace(request.unit, claims=request.reserved))
             return request
 
     def confirm(self, name: str, found: Mapping[str, str]) -> NylError | None:
-        """Check and records the resources and instance ids that a unit's driver found."""
+        """Check and record the resources and instance ids that a unit's driver found."""
         with self._lock:
             before = self.requests[name]
             request = replace(before, wanted=dict(found), confirmed=True)
@@ -101,94 +105,90 @@ class ClaimGuard:
                 error = self._conflict(request) or rules.continuity_error(request.unit, found)
                 if error is not None:
                     self.requests[name] = replace(request, confirmed=False, error=error)
-                    self._local[name] = request.unit
+                    self._set_local(request.unit)
                     return error
             self.requests[name] = request
-            self._local[name] = replace(request.unit, claims=request.wanted)
+            self._set_local(replace(request.unit, claims=request.wanted))
             return None
 
     @cached_property
-    def _others(self) -> dict[str, list[Claimant] | NylError]:
+    def _others(self) -> dict[str, ClaimIndex | NylError]:
         return dict(other_environments(self._states, self._units.environment))
+
+    def _set_local(self, unit: Claimant) -> None:
+        self._local[unit.name] = unit
+        self._ever_local.add(unit)
 
     def _load(self, ledger: Ledger) -> None:
         """Synchronize with the ledger, from which units disappear as they are torn down or released."""
-        for name in ledger.dropped:
-            self._local.pop(name, None)
+        for name in self._local.keys() & ledger.dropped:
+            del self._local[name]
         for name, document in ledger.recorded.items():
             if name not in self._local and document.unit.uid is not None:
-                self._local[name] = recorded_claimant(self._units, document, ledger.observed_of(name))
+                self._set_local(recorded_claimant(self._units, document, ledger.observed_of(name)))
         pending = set(ledger.takeover.pending)
-        self._unfinished = [unit for unit in unfinished_claimants(self._units, ledger.snapshot) if unit.name in pending]
+        unfinished = unfinished_claimants(self._units, ledger.snapshot) if pending else ()
+        self._unfinished = [unit for unit in unfinished if unit.name in pending]
 
-    def _owners(self) -> list[Claimant]:
-        foreign = (unit for units in self._others.values() if isinstance(units, list) for unit in units)
-        return [*self._local.values(), *self._unfinished, *foreign]
+    def _foreign(self) -> list[ClaimIndex]:
+        return [units for units in self._others.values() if isinstance(units, ClaimIndex)]
+
+    def _possible_owners(self, claims: Claims) -> list[Claimant]:
+        names = dict.fromkeys(unit.name for unit in self._ever_local.candidates(claims))
+        local = (self._local[name] for name in names if name in self._local)
+        return [*local, *self._unfinished, *(unit for units in self._foreign() for unit in units.candidates(claims))]
 
     def _conflict(self, request: Request) -> NylError | None:
         for environment, found in self._others.items():
             if isinstance(found, NylError):
                 return rules.unreadable_error(request.unit, environment, found)
+        unit, wanted = request.unit, request.wanted
+        owners, declared = self._possible_owners(wanted), request.declared.candidates(wanted)
         if request.work is Work.EXECUTION:
-            owned = rules.execution_error(request.unit, request.wanted, self._owners())
-            return owned or rules.adoption_error(request.unit, request.wanted, request.declared)
-        executions = (other for other in self.requests.values() if other.work is Work.EXECUTION)
-        refused = (replace(other.unit, claims=other.wanted) for other in executions if other.error)
-        return rules.teardown_error(request.unit, request.wanted, (*self._owners(), *request.declared, *refused))
+            return rules.execution_error(unit, wanted, owners) or rules.adoption_error(unit, wanted, declared)
+        refused = (other for other in self.requests.values() if other.error and other.work is Work.EXECUTION)
+        attempted = (replace(other.unit, claims=other.wanted) for other in refused)
+        return rules.teardown_error(unit, wanted, (*owners, *declared, *attempted))
 
     def _possible_successor(self, request: Request, document: DesiredUnit) -> NylError | None:
         """Find a new unit that has not run yet and may continue a leaving unit, possibly on a migrated state."""
-        leaving, explicit = request.unit, document.deletion is not None and document.deletion.requested is not None
+        explicit = document.deletion is not None and document.deletion.requested is not None
         if request.work is not Work.TEARDOWN or explicit:
             return None
-        before = self._declared_at(document.source_commit)
-        sources = {source for unit in before if leaving.is_same_unit(unit) for source in unit.sources}
-        others = (unit for unit in self._owners() if not leaving.is_same_unit(unit))
-        resolved = [unit for unit in others if unit.applied or rules.established(unit.claims)]
-        for unit in request.declared:
-            # One declaration serves several environments: its claims here show that it is a different unit.
-            here = replace(unit, environment=leaving.environment)
-            similar = unit.claims is None or (unit.sources and unit.name == leaving.name) or unit.sources & sources
-            if similar and not _contains((leaving, *before, *resolved), unit) and not _contains(resolved, here):
-                return rules.successor_error(leaving, unit)
-        return None
+        owners = chain(self._local.values(), self._unfinished, *self._foreign())
+        return rules.successor_error(request.unit, self._declared_at(document.source_commit), request.declared, owners)
 
     def _reread_competitors(self, request: Request) -> None:
         """Reread environments that declare the same resource, now that this unit's start record is visible to them.
 
         Of two runs that start concurrently, at least one therefore sees the other.
         """
-        competing = {
-            unit.environment for unit in request.declared if rules.shared_resource(request.wanted, unit.claims)
-        }
+        candidates = request.declared.candidates(request.wanted)
+        competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
         for name in competing & self._others.keys() & self._units.workspace.worktree.environments.keys():
             self._others[name] = environment_claimants(self._states, name)
 
-    def _declared(self, source_commit: str, work: Work) -> tuple[Claimant, ...]:
+    def _declared(self, source_commit: str, work: Work) -> ClaimIndex:
         """Return the declarations at the source commit and at HEAD.
 
         An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
         """
-        commits = dict.fromkeys((source_commit, self._units.workspace.head or source_commit))
-        return tuple(
-            unit
-            for commit in commits
-            for unit in self._declared_at(commit)
-            if commit == source_commit or work is Work.TEARDOWN or unit.environment != self._units.environment
-        )
+        if (source_commit, work) not in self._indexes:
+            self._indexes[source_commit, work] = ClaimIndex(
+                unit
+                for commit in dict.fromkeys((source_commit, self._units.workspace.head or source_commit))
+                for unit in self._declared_at(commit).values()
+                if commit == source_commit or work is Work.TEARDOWN or unit.environment != self._units.environment
+            )
+        return self._indexes[source_commit, work]
 
-    def _declared_at(self, commit: str) -> tuple[Claimant, ...]:
+    def _declared_at(self, commit: str) -> Declarations:
         if commit not in self._declarations:
-            self._declarations[commit], workspace = (), self._units.workspace
+            self._declarations[commit], workspace = {}, self._units.workspace
             # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
             with suppress(NylError):
                 project, content = workspace.project_at(commit), workspace.content(commit)
                 tree = partial(content.source_tree, workspace.objects, workspace.cache)
-                self._declarations[commit] = tuple(
-                    declared_claimants(project, content.folder, tree, workspace.driver_of)
-                )
+                units = declared_claimants(project, content.folder, tree, workspace.driver_of)
+                self._declarations[commit] = {unit.declaration: unit for unit in units}
         return self._declarations[commit]
-
-
-def _contains(units: Iterable[Claimant], unit: Claimant) -> bool:
-    return any(map(unit.is_same_unit, units))

@@ -8,7 +8,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.context.states import ReadState, States
 from nyl.engine.ownership.declared import has_claims, static_claims
-from nyl.engine.ownership.rules import Claimant
+from nyl.engine.ownership.rules import Claimant, ClaimIndex
 from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
@@ -46,7 +46,7 @@ def unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Itera
                 yield recorded_claimant(units, document, checkpoint.observed if checkpoint else None)
 
 
-def other_environments(states: States, own: str) -> Mapping[str, list[Claimant] | NylError]:
+def other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
     """Read the claims of every other environment, including those on default refs that are no longer declared."""
     declared = states.workspace.worktree.environments
     found = states.read_all(declared[name] for name in sorted(declared.keys() - {own}))
@@ -61,21 +61,21 @@ def other_environments(states: States, own: str) -> Mapping[str, list[Claimant] 
     return {name: _claimants(states, found.get(name)) for name in sorted(found.keys() | declared.keys() - {own})}
 
 
-def environment_claimants(states: States, name: str) -> list[Claimant] | NylError:
+def environment_claimants(states: States, name: str) -> ClaimIndex | NylError:
     """Fetch the current claims of a declared environment, or return the error that prevents it."""
     states.invalidate()
     return _claimants(states, states.read_all([states.workspace.worktree.environments[name]]).get(name))
 
 
-def _claimants(states: States, state: ReadState | NylError | None) -> list[Claimant] | NylError:
+def _claimants(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
     if not isinstance(state, tuple):
-        return state or []
+        return state or ClaimIndex()
     store, snapshot = state
     units = RecordedUnits(states.workspace, snapshot.environment, store.access.repository)
     stored = (
         recorded_claimant(units, document, snapshot.observed.get(name)) for name, document in snapshot.desired.items()
     )
-    return [*stored, *unfinished_claimants(units, snapshot)]
+    return ClaimIndex([*stored, *unfinished_claimants(units, snapshot)])
 
 
 def _derive_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:

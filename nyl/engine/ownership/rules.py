@@ -33,11 +33,20 @@ class Claimant(Struct, frozen=True):
     def __str__(self) -> str:
         return f"{self.environment}/{self.name}" + (f" ({self.location})" if self.location else "")
 
+    @property
+    def declaration(self) -> tuple[str, str, str]:
+        """The address and kind, which identify a unit without a uid."""
+        return self.environment, self.name, self.kind
+
     def is_same_unit(self, other: "Claimant") -> bool:
         """Compare recorded units by uid, which survives a rename, and declarations by address and kind."""
         if self.uid and other.uid:
             return self.uid == other.uid
-        return (self.environment, self.name, self.kind) == (other.environment, other.name, other.kind)
+        return self.declaration == other.declaration
+
+
+Declarations = Mapping[tuple[str, str, str], Claimant]
+"""A commit's units by `Claimant.declaration`."""
 
 
 def shared_resource(ours: Claims | None, theirs: Claims | None) -> str | None:
@@ -51,16 +60,22 @@ def shared_resource(ours: Claims | None, theirs: Claims | None) -> str | None:
     return None
 
 
-class _ClaimIndex:
+class ClaimIndex:
     """Finds the claimants that `shared_resource` can match, without comparing every pair."""
 
-    def __init__(self) -> None:
+    def __init__(self, units: Iterable[Claimant] = ()) -> None:
         self._units: list[Claimant] = []
         self._by_resource = defaultdict[str, set[int]](set)
         self._by_directory = defaultdict[str, set[int]](set)
         self._by_instance = defaultdict[str | None, set[int]](set)
+        for unit in units:
+            self.add(unit)
+
+    def __iter__(self) -> Iterator[Claimant]:
+        return iter(self._units)
 
     def add(self, unit: Claimant) -> None:
+        """Index a unit by its claims."""
         position = len(self._units)
         self._units.append(unit)
         for resource, instance in (unit.claims or {}).items():
@@ -71,6 +86,7 @@ class _ClaimIndex:
                 self._by_instance[instance].add(position)
 
     def candidates(self, claims: Claims) -> list[Claimant]:
+        """Return the units that may share a resource with `claims`, in the order they were added."""
         positions: set[int] = set()
         for resource, instance in claims.items():
             positions.update(self._by_resource[resource], self._by_directory[resource], self._by_instance[instance])
@@ -80,7 +96,7 @@ class _ClaimIndex:
 
 def duplicate_errors(declared: Iterable[Claimant]) -> Iterator[NylError]:
     """Yield an error for each declaration that claims a resource of an earlier one."""
-    earlier = _ClaimIndex()
+    earlier = ClaimIndex()
     for unit in declared:
         if error := _duplicate_error(unit, earlier.candidates(unit.claims or {})):
             yield error
@@ -119,8 +135,16 @@ def teardown_error(unit: Claimant, wanted: Claims, users: Iterable[Claimant]) ->
     return _error(unit, message, f"{_transfer(unit, user)}; to destroy the resources, remove {user.name} first")
 
 
-def successor_error(unit: Claimant, successor: Claimant) -> NylError:
-    """Reject a teardown while a new unit that has not run yet may be the same unit under another name."""
+def successor_error(
+    unit: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
+) -> NylError | None:
+    """Reject a teardown while a new unit that has not run yet may be the same unit under another name.
+
+    `before` has the declarations at the unit's recorded source commit.
+    """
+    successor = _successor(unit, before, declared, owners)
+    if successor is None:
+        return None
     message = f"The new unit {successor} has not run yet and may use the resources of unit {unit}."
     fix = f"{_transfer(unit, successor)}; if the units are unrelated, reconcile {successor.name} first or run "
     fix += f"`nyl teardown -e {unit.environment} --unit {unit.name}`"
@@ -162,6 +186,28 @@ def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylEr
 def established(claims: Claims | None) -> dict[str, str | None]:
     """Return the claims on resources that are known to have existed."""
     return {resource: instance for resource, instance in (claims or {}).items() if instance != ABSENT}
+
+
+def _successor(
+    leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
+) -> Claimant | None:
+    sources = before.get(leaving.declaration, leaving).sources
+    new = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
+    similar = [
+        unit
+        for unit in new
+        if unit.claims is None or (unit.sources and unit.name == leaving.name) or unit.sources & sources
+    ]
+    if not similar:
+        return None
+    others = (unit for unit in owners if not leaving.is_same_unit(unit))
+    resolved = {unit.declaration for unit in others if unit.applied or established(unit.claims)}
+    for unit in similar:
+        # One declaration serves several environments: its claims here show that it is a different unit.
+        here = replace(unit, environment=leaving.environment)
+        if resolved.isdisjoint((unit.declaration, here.declaration)):
+            return unit
+    return None
 
 
 def _includes(resource: str, other: str) -> bool:

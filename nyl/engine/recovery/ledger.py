@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TypeVar
 
 from nyl.core.structs import replace
@@ -55,7 +56,11 @@ class Ledger:
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
-        return next((old for old, new in self.renames.items() if new == unit), None)
+        return self._stored_names.get(unit)
+
+    @cached_property
+    def _stored_names(self) -> Mapping[str, str]:
+        return {new: old for old, new in self.renames.items()}
 
     def desired_of(self, unit: str) -> DesiredUnit | None:
         """Return the latest desired document of a unit."""
