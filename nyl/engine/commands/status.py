@@ -23,7 +23,7 @@ from nyl.engine.prepare.source_commit import Source
 from nyl.engine.reporting.verdicts import status_verdict
 from nyl.engine.reporting.warnings import condition_warnings, failed_attestations
 from nyl.engine.resolve.dead_runs import dead_runs
-from nyl.engine.rules.attestations import environment_attestations
+from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.lease import dead_runs as ended_runs
@@ -135,7 +135,7 @@ def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:
     warnings = [leaving_warning(name, survey.leaving)] if survey.leaving else []
     warnings += [_unimported(name, run) for run in runs.left]
     record = survey.snapshot.environment_record
-    attestations = environment_attestations(survey.snapshot, prepared.environment.attestations)
+    attestations = environment_attestation_reports(survey.snapshot, prepared.environment.attestations)
     return EnvironmentReport(
         name,
         units,

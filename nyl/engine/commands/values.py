@@ -14,7 +14,7 @@ from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.resolve.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
-from nyl.engine.rules.attestations import attestations_data, unit_attestations
+from nyl.engine.rules.attestations import attestations_data, unit_attestation_reports
 from nyl.engine.rules.drift import health_of
 from nyl.engine.run.survey import survey_environment
 from nyl.project.units import UnitAddress
@@ -68,7 +68,7 @@ def unit_documents(
     if part:
         return stored[part]
     checks = {
-        "attestations": attestations_data(unit_attestations(snapshot, unit)),
+        "attestations": attestations_data(unit_attestation_reports(snapshot, unit)),
         "health": health_of(observed, snapshot),
     }
     return {**stored, **{key: value for key, value in checks.items() if value}}

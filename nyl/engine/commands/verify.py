@@ -32,7 +32,7 @@ from nyl.engine.reporting.verify import (
 )
 from nyl.engine.reporting.warnings import failed_attestations
 from nyl.engine.resolve.dead_runs import imported_state
-from nyl.engine.rules.attestations import environment_attestations, unit_attestations
+from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports
 from nyl.engine.rules.repairs import effective_policy, repair_of
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.project.resources import DriftRepair
@@ -63,8 +63,8 @@ class _Results(Struct, frozen=True):
             observations={**snapshot.observations, **observed},
             attestations={**snapshot.attestations, **changed_attestations(self.checks, snapshot)},
         )
-        units = tuple(replace(row, attestations=unit_attestations(after, row.unit)) for row in self.units)
-        return replace(self, units=units, attestations=environment_attestations(after))
+        units = tuple(replace(row, attestations=unit_attestation_reports(after, row.unit)) for row in self.units)
+        return replace(self, units=units, attestations=environment_attestation_reports(after))
 
 
 def verify(workspace: Workspace, request: VerifyRequest) -> Report:

@@ -58,7 +58,7 @@ def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> 
     )
 
 
-def unit_attestations(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
+def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
     """Return the status of a stored unit's attestations, for display."""
     desired = snapshot.desired.get(unit)
     results = results_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
@@ -66,7 +66,7 @@ def unit_attestations(snapshot: StateSnapshot, unit: str) -> tuple[AttestationRe
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
-def environment_attestations(
+def environment_attestation_reports(
     snapshot: StateSnapshot, names: tuple[str, ...] | None = None
 ) -> tuple[AttestationReport, ...]:
     """Return the status of `names`, by default the stored Environment's. All are pending while it is not settled."""
