@@ -79,6 +79,7 @@ class _Project:
         self._work, self._states = directory / "work", directory / "states"
         self._work.mkdir(parents=True)
         self._environ = clean_environment(directory / "home") | {"PATH": f"{nyl.parent}{os.pathsep}{TOOL_PATH}"}
+        self._environ["TMPDIR"] = str(directory)  # nyl's checkouts share the file system of Terragrunt's cache
         self._run("git init -b main && git init --bare -b main ../origin.git")
         self._run('git remote add origin "$(dirname "$PWD")/origin.git"')
         modules = {f"s{stack}/main.tf": _MODULE % stack for stack in range(_STACKS)}
