@@ -175,15 +175,17 @@ class Content(Struct, frozen=True):
         return list(self._candidates(pattern)) or self._reached(pattern)
 
     def _candidates(self, pattern: str) -> Iterator[str]:
+        prefix = "".join(takewhile(_WILDCARDS.union(_ESCAPE).isdisjoint, pattern))
         if pattern in self.entries:
             yield pattern
         elif _WILDCARDS.isdisjoint(pattern):
             yield from (path for path, _ in self.entries.under(pattern))
+        elif prefix.endswith("/") and pattern == f"{prefix}**":
+            yield from (path for path, _ in self.entries.starting_with(prefix))
         else:
             from pathspec import PathSpec
 
             spec = PathSpec.from_lines("gitignore", ["/" + pattern])
-            prefix = "".join(takewhile(_WILDCARDS.union(_ESCAPE).isdisjoint, pattern))
             yield from (path for path, _ in self.entries.starting_with(prefix) if spec.match_file(path))
 
     def _reject_links(self, glob: str, pattern: str, submodules: bool = False) -> None:
