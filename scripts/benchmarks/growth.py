@@ -3,7 +3,7 @@
 import shutil
 from collections.abc import Iterator
 
-from scripts.benchmarks.measure import Sample
+from scripts.benchmarks.measure import Sample, middle
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.workloads import IDEMPOTENT, TEARDOWN, NylWorld
 
@@ -11,11 +11,11 @@ _FACTOR = 10
 
 
 def growth(bench: Bench) -> Iterator[Row]:
-    """Compare `--units` with ten times as many. Each job runs once, because the larger project takes minutes."""
+    """Compare `--units` with ten times as many. The larger project takes minutes, so its jobs run once."""
     units, against = bench.units * _FACTOR, f"{bench.units} units"
-    smaller = dict(_jobs(bench, bench.units))
+    rounds = [dict(_jobs(bench, bench.units)) for _ in range(bench.rounds)]
     for job, large in _jobs(bench, units):
-        name, small = f"{job}, {units} units", smaller[job]
+        name, small = f"{job}, {units} units", middle([samples[job] for samples in rounds])
         yield bench.ratio(name, large, against, small, _FACTOR)
         memory, baseline = f"{large.mebibytes:.0f} MiB", f"{against} {small.mebibytes:.0f} MiB"
         yield Row(f"{name}, memory", memory, baseline, large.mebibytes / small.mebibytes, _FACTOR)
