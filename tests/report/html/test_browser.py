@@ -91,6 +91,8 @@ def test_filter_selects_units_statuses_and_environments(visit: Visit) -> None:
     for text, units in {"DATA": ["database"], "blocked": ["web"], "staging failed": [], "dev/seed": ["seed"]}.items():
         page.fill("#filter", text)
         assert visible(page, "#units tbody th") == units
+    page.fill("#filter", "seed")
+    assert visible(page, "#units thead th") == ["Unit", "dev"]
     page.fill("#filter", "production")
     page.check("#only-attention")
     assert visible(page, "#units :is(th, td)") == ["Unit", "production", "web", "awaiting-approval"]

@@ -32,15 +32,19 @@ function useArrowKeys(container, entries) {
 }
 
 // Laying out 20,000 cells takes seconds, so only the first `limit` matching rows are shown.
-function filterMatrix(columns, matches, onlyAttention, limit) {
-  let count = 0;
+function filterMatrix(selected, matches, onlyAttention, limit) {
+  const isPresent = (cell, index) => selected[index] && cell.className !== "absent";
+  const matching = rows.filter((row) => row.cells.some((cell, index) =>
+    isPresent(cell, index) && (!onlyAttention || "attention" in cell.dataset) &&
+    matches(`${row.text} ${environments[index]} ${textOf(cell)}`)));
+  const [count, shown] = [matching.length, new Set(matching.slice(0, limit))];
+  // Empty columns would push the matches off the screen.
+  const columns = count === rows.length ? selected : selected.map((_, index) =>
+    matching.some((row) => isPresent(row.cells[index], index)));
   all("#units thead th").slice(1).forEach((heading, index) => show(heading, columns[index]));
   for (const row of rows) {
     const cells = row.cells.filter((_, index) => columns[index]);
-    const isMatch = row.cells.some((cell, index) =>
-      columns[index] && cell.className !== "absent" && (!onlyAttention || "attention" in cell.dataset) &&
-      matches(`${row.text} ${environments[index]} ${textOf(cell)}`));
-    const visible = isMatch && ++count <= limit;
+    const visible = shown.has(row);
     show(row.element, visible);
     for (const cell of visible ? new Set(row.cells) : []) {
       show(cell, cells.includes(cell));
