@@ -124,6 +124,7 @@ def _promoted(status: PromotionStatus) -> str:
 def _next_steps(status: PromotionStatus) -> Iterator[str]:
     if status.ready:
         yield f"{status.ready.source_commit[:12]} is ready"
+    yield from (warning.rstrip(".") for warning in status.warnings)
     if status.command:
         yield f"run `{status.command}`"
     if status.waiting:

@@ -264,6 +264,8 @@ class PromotionStatus(Struct, frozen=True):
     """Why no state is listed, for example because the source is unreadable."""
     command: str = ""
     """The command that promotes `ready`, or else applies `record`."""
+    warnings: tuple[str, ...] = ()
+    """Reasons to review `command` first. They contain no values."""
 
 
 class EnvironmentReport(Struct, frozen=True):

@@ -93,7 +93,11 @@ def _environment_subject(snapshot: StateSnapshot, name: str) -> Subject:
             environment=environment,
         )
     if (settled := snapshot.settled) is None:
-        raise _stale(snapshot, ENVIRONMENT_SCOPE, "it is not settled, because not all of its units are current")
+        raise _stale(
+            snapshot,
+            ENVIRONMENT_SCOPE,
+            "it is not settled, because its last reconcile was incomplete or a unit has changed since",
+        )
     return Subject(receipts=settled.receipts)
 
 

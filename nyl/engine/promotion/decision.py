@@ -95,6 +95,14 @@ class Search(Struct, frozen=True):
         """Return the evidence that a state lacks."""
         return missing_evidence(state, self.requirements, self.now)
 
+    def source_rollback(self, state: SettledState) -> str:
+        """Return a warning if the source was rolled back after it ran a state. The state still qualifies."""
+        applied, commit = state.record.applied_promotion_sequence or 0, state.settled.source_commit
+        for record in self.states.snapshot.promotions.values():
+            if record.rollback and record.sequence > applied and record.source_commit != commit:
+                return f"Environment {self.path.from_environment} was rolled back after it ran commit {commit[:12]}."
+        return ""
+
     def _candidates(self) -> Iterator[SettledState]:
         request, previous = self.request, self.previous
         if request.state_revision is not None:

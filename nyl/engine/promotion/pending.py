@@ -39,6 +39,10 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
             return status
         if status.record and not status.record.applied:
             status = replace(status, command=f"nyl reconcile -e {path.to_environment}")
+            stored = target.environment_record
+            if stored and record and record.sequence <= (stored.applied_promotion_sequence or 0):
+                hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."
+                status = replace(status, warnings=(hotfix,))
         store, source = states.read(environment_named(workspace, path.from_environment))
         store.check_project(source)
         settled, declared = SettledStates(store, source), workspace.worktree.promotion_paths
@@ -84,7 +88,11 @@ def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
     if missing := search.missing(newest):
         status = replace(status, waiting=_pending(newest, missing))
     ready = search.find()
-    return replace(status, ready=_pending(ready), command=f"nyl promote {status.path}") if ready else status
+    if ready is None:
+        return status
+    if warning := search.source_rollback(ready):
+        status = replace(status, warnings=(*status.warnings, warning))
+    return replace(status, ready=_pending(ready), command=f"nyl promote {status.path}")
 
 
 def _pending(state: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:

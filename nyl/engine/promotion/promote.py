@@ -151,7 +151,7 @@ class _Promoter:
                 "previous": previous,
                 "skipped": _skipped(search, promotion),
             },
-            diagnostics=tuple(_warnings(search, record)),
+            diagnostics=tuple(_warnings(search, promotion, record)),
         )
 
 
@@ -206,8 +206,11 @@ def _skipped(search: Search, promotion: Promotion) -> str:
     return f"a newer state of commit {newest.settled.source_commit[:12]}: {enumerated(search.missing(newest))}"
 
 
-def _warnings(search: Search, record: PromotionRecord) -> Iterator[Diagnostic]:
+def _warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
     path = search.path
+    if message := search.source_rollback(promotion.state):
+        fix = f"check the reason with `nyl get promotions -e {path.from_environment}` before you deploy this commit"
+        yield Diagnostic(Code.PROMOTE_ROLLBACK, message, fix, Severity.WARNING, path.to_environment)
     if record.evidence.override:
         yield Diagnostic(
             Code.PROMOTE_EVIDENCE_OVERRIDE,

@@ -7,6 +7,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.approval.binding import approval_warnings
 from nyl.engine.model.results import AttestationReport, AttestationStatus, Result, UnitReport
 from nyl.engine.reporting.verdicts import held_warning
+from nyl.engine.rules.attestations import driver_retest_commands
 from nyl.engine.rules.authorization import approve_option
 from nyl.engine.rules.drift import drift_warnings
 from nyl.state.model.documents import ConditionState
@@ -48,11 +49,11 @@ def failed_attestations(
             subject = f"unit {unit}" if unit else f"environment {environment}"
             option = f" --unit {unit}" if unit else ""
             attest = f"nyl attest -e {environment}{option} --name {report.name} --result pass"
-            command = attest if report.external else f"nyl verify -e {environment}"
+            command = driver_retest_commands(environment, unit) if unit and not report.external else f"`{attest}`"
             yield Diagnostic(
                 Code.ATTESTATION_FAILED,
                 f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
-                f"deploy a corrected version, or fix the cause and run `{command}`",
+                f"deploy a corrected version, or fix the cause and run {command}",
                 Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
                 environment,
                 unit,

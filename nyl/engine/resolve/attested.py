@@ -5,7 +5,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.prepare.preflight import CheckedUnit
 from nyl.engine.resolve.producers import ProducerReceipt, Unavailable
-from nyl.engine.rules.attestations import attestation_reports
+from nyl.engine.rules.attestations import attestation_reports, driver_retest_commands
 from nyl.project.units import UnitAddress
 
 
@@ -52,4 +52,4 @@ def _remedy(report: AttestationReport, producer: UnitAddress, environment: str) 
     if report.external:
         command = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
         return f"{repair}record a pass with `{command}`"
-    return f"{repair}record a pass with `nyl verify {option}` or a new execution of {producer}"
+    return f"{repair}record a pass with {driver_retest_commands(producer.environment or environment, producer.unit)}"

@@ -14,6 +14,7 @@ from nyl.state.model.attestations import (
     Subject,
     declared_names,
     receipt_subject,
+    receipts_digest,
     results_for,
 )
 from nyl.state.model.coordination import Checkpoint
@@ -69,12 +70,19 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
 def environment_attestation_reports(
     snapshot: StateSnapshot, names: tuple[str, ...] | None = None
 ) -> tuple[AttestationReport, ...]:
-    """Return the status of `names`, by default the stored Environment's. All are pending while it is not settled."""
+    """Return the status of `names`, by default the stored Environment's, for the stored receipts."""
     if names is None:
         names = environment_names(snapshot.environment_record)
-    settled = snapshot.settled if names else None
-    subject = Subject(receipts=settled.receipts) if settled else None
+    record = snapshot.environment_record
+    receipts = receipts_digest(snapshot.observed, record.ownership) if names and record else None
+    subject = Subject(receipts=receipts) if receipts else None
     return attestation_reports(names, results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject), names)
+
+
+def driver_retest_commands(environment: str, unit: str) -> str:
+    """Name the commands that make a unit's driver report its attestations again."""
+    reapply = f"nyl reconcile -e {environment} --unit {unit} --reapply --reason TEXT"
+    return f"`nyl verify -e {environment}`, or `{reapply}` if only an execution reports it"
 
 
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:

@@ -19,6 +19,7 @@ from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.wording import counted, enumerated
 from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport, Report, UnitState
+from nyl.engine.rules.attestations import driver_retest_commands
 from nyl.report.html.statuses import URGENCY, Tone, diagnostic_status, tone_of, unit_note
 
 _MAX_SIMILAR = 25
@@ -110,7 +111,7 @@ def _diagnostics(section: EnvironmentReport) -> Iterator[Item]:
         if unit and diagnostic.code in _UNIT_MESSAGES:
             message = ": ".join(filter(None, (_UNIT_MESSAGES[diagnostic.code], unit_note(unit))))
             yield replace(item, tone=tone_of(unit.verdict), label=unit.verdict, message=message)
-        elif diagnostic.code is not Code.UNIT_HELD:
+        elif diagnostic.code not in (Code.UNIT_HELD, Code.ATTESTATION_FAILED):  # `_holds` and `_checks` list these
             yield item
 
 
@@ -135,7 +136,7 @@ def _checks(section: EnvironmentReport) -> Iterator[Item]:
     for unit in section.units:
         yield from _attestations(section, unit.unit, unit.attestations, is_deployed=unit.receipt == "current")
         if unit.health and tone_of(unit.health) in (Tone.BAD, Tone.WARN):
-            fix = f"check it again with `nyl verify -e {name} --unit {unit.unit}`"
+            fix = f"check it again with `nyl verify -e {name}`"
             yield Item(tone_of(unit.health), unit.health, name, unit.unit, "The unit is not healthy", fix)
 
 
@@ -148,19 +149,22 @@ def _attestations(
     scope = f"-e {environment}" + (f" --unit {unit}" if unit else "")
     for attestation in attestations:
         name, external = attestation.name, attestation.external or not unit
-        command = f"`nyl attest {scope} --name {name} {result}`" if external else f"`nyl verify {scope}`"
+        command = (
+            f"`nyl attest {scope} --name {name} {result}`" if external else driver_retest_commands(environment, unit)
+        )
         if attestation.status is AttestationStatus.FAIL:
             fix = f"deploy a fix, or record a new result with {command}"
             yield Item(Tone.BAD, "fail", environment, unit, f"Attestation {name} failed", fix, attestation.reason)
         elif attestation.status is AttestationStatus.PENDING and is_deployed:
-            reapply = f"`nyl reconcile {scope} --reapply --reason TEXT` if only an execution reports it"
-            fix = f"once the check passes, run {command}" if external else f"run {command}, or {reapply}"
+            fix = f"once the check passes, run {command}" if external else f"run {command}"
             yield Item(Tone.WAIT, "pending", environment, unit, f"Attestation {name} has no result", fix)
 
 
 def _promotions(section: EnvironmentReport) -> Iterator[Item]:
     name = section.environment
     for promotion in section.promotions:
+        for warning in promotion.warnings:
+            yield Item(Tone.WARN, "warning", name, "", warning, "review `nyl get promotions` before you deploy")
         if promotion.record and not promotion.record.applied:
             message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
             yield Item(Tone.WAIT, "promoted", name, "", message, f"run `nyl reconcile -e {name}`")

@@ -53,3 +53,14 @@ def test_failed_status_writes_a_page_and_other_commands_do_not(world: World) -> 
     assert not path.exists()
     world.nyl("status", "-e", "unknown", "--report", f"html:{path}", exits=1)
     assert "NYL-ENVIRONMENT-UNKNOWN" in path.read_text()
+
+
+def test_a_failed_attestation_is_listed_once_with_commands_that_run(world: World) -> None:
+    script = """echo '{"smoke": "fail"}' > "$NYL_ATTESTATIONS" """
+    world.environment().unit("web", script=script, attestations=[{"name": "smoke"}], idempotent=True)
+    world.initialise().reconcile()
+    world.nyl("status", "--report", f"html:{world.tmp}/status.html")
+    commands = re.findall("<code>nyl ((?:verify|reconcile).*?)</code>", (world.tmp / "status.html").read_text())
+    for command in commands:
+        world.nyl(*command.split())
+    assert (len(commands), world.ran()) == (2, ["web", "web"])
