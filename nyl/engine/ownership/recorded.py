@@ -13,6 +13,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnits, as_checked
 from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.claims import ClaimSource
+from nyl.units.outcomes import FailureCategory
 
 
 def document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
@@ -34,7 +35,8 @@ def recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: Obs
         claims = _derive_claims(units, document)
         if claims and applied:
             claims = dict.fromkeys(claims)
-    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied)
+    refused = bool(observed and observed.condition and observed.condition.category == FailureCategory.OWNERSHIP)
+    return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied, refused=refused)
 
 
 def unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Iterator[Claimant]:

@@ -29,6 +29,8 @@ class Claimant(Struct, frozen=True):
     location: Location | None = None
     sources: frozenset[str] = frozenset()
     """The paths and content digests of a declaration's source fields."""
+    refused: bool = False
+    """Whether an ownership check stopped the unit's last recorded attempt."""
 
     def __str__(self) -> str:
         return f"{self.environment}/{self.name}" + (f" ({self.location})" if self.location else "")
@@ -191,21 +193,18 @@ def established(claims: Claims | None) -> dict[str, str | None]:
 def _successor(
     leaving: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
 ) -> Claimant | None:
-    sources = before.get(leaving.declaration, leaving).sources
-    new = (unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit))
-    similar = [
-        unit
-        for unit in new
-        if unit.claims is None or (unit.sources and unit.name == leaving.name) or unit.sources & sources
-    ]
-    if not similar:
+    new = [unit for unit in declared if unit.declaration not in before and not leaving.is_same_unit(unit)]
+    if not new:
         return None
-    others = (unit for unit in owners if not leaving.is_same_unit(unit))
+    sources = before.get(leaving.declaration, leaving).sources
+    others = [unit for unit in owners if not leaving.is_same_unit(unit)]
     resolved = {unit.declaration for unit in others if unit.applied or established(unit.claims)}
-    for unit in similar:
+    refused = {unit.declaration for unit in others if unit.refused}
+    for unit in new:
+        similar = unit.claims is None or (unit.sources and unit.name == leaving.name) or unit.sources & sources
         # One declaration serves several environments: its claims here show that it is a different unit.
         here = replace(unit, environment=leaving.environment)
-        if resolved.isdisjoint((unit.declaration, here.declaration)):
+        if (similar or unit.declaration in refused) and resolved.isdisjoint((unit.declaration, here.declaration)):
             return unit
     return None
 

@@ -190,3 +190,18 @@ def test_third_party_driver_declares_claims(world):
 def test_random_refactorings_destroy_no_declared_resource(tmp_path):
     tofu()
     Refactorings(tmp_path, seed=1).run()
+
+
+@pytest.mark.parametrize("environment", ["dev", "prod"])
+def test_a_refusal_in_an_earlier_run_protects_a_state_whose_module_also_changed(applied, environment):
+    shutil.copy(tfstate(applied, "a"), tfstate(applied, "b"))
+    stack(applied.remove("units/db.yaml"), "database", source="b", state="b", environment=environment).commit()
+    assert CLAIMED in applied.plan("-e", environment, exits=1).codes
+    assert "same lineage" in advice(applied.reconcile("-e", environment, exits=3))
+    assert applied.reconcile("--allow-teardown", "--leaving", exits=1).verdicts() == {"db": "pending-teardown"}
+    assert resource_ids(applied)
+
+
+def test_an_unrelated_new_unit_does_not_delay_a_teardown(applied):
+    stack(applied.remove("units/db.yaml"), "other", source="b", state="b").commit()
+    assert applied.reconcile("--allow-teardown", "--leaving").verdicts() == {"db": "removed"}
