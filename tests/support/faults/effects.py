@@ -56,6 +56,7 @@ if [ -e "$at/control/fail-$work-$NYL_UNIT" ]; then
   exit 1
 fi
 die_if before
+trap '' INT TERM  # a cancellation must not separate an effect from its log entry
 if [ "$work" = execution ]; then
   echo "$shape $token" > "$thing.$$"
   mv "$thing.$$" "$thing"
@@ -63,6 +64,7 @@ else
   rm -f "$thing"
 fi
 say done
+trap - INT TERM
 die_if after
 [ "$work" != execution ] || printf '{"endpoint": "%s", "effect": "%s"}' "$shape" "$token" > "$NYL_OUTPUTS"
 """
