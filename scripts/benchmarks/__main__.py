@@ -2,12 +2,14 @@
 
 import argparse
 import math
+import multiprocessing
 import shutil
 import subprocess
 import sys
 import tempfile
 import venv
 from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from scripts.benchmarks import peers
@@ -218,6 +220,16 @@ BENCHMARKS = {
 }
 
 
+def _rows(group: str, bench: Bench) -> list[Row]:
+    return list(BENCHMARKS[group](bench))
+
+
+def _in_own_process(group: str, bench: Bench) -> list[Row]:
+    """Isolate a group, because Linux counts a parent's peak memory toward the programs that it starts later."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+        return pool.submit(_rows, group, bench).result()
+
+
 def main() -> int:
     """Run the selected benchmarks. Return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="scripts/bench", description=__doc__)
@@ -235,7 +247,7 @@ def main() -> int:
         bench = Bench(
             folder, options.yardsticks.resolve(), _install_nyl(folder), options.units, options.rounds, options.peers
         )
-        rows = [row for name in options.only or BENCHMARKS for row in BENCHMARKS[name](bench)]
+        rows = [row for name in options.only or BENCHMARKS for row in _in_own_process(name, bench)]
     finally:
         shutil.rmtree(folder, ignore_errors=True)
     _print(rows)
