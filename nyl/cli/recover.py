@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         "nyl recover -e dev",
         "nyl recover -e dev --from-file saved-run.json",
         "nyl recover -e dev --unit migrate --retry --reason 'Fixed the script'",
+        "nyl recover -e dev --unit migrate --unchanged --reason 'Checked the schema'",
         "nyl recover -e dev --unit db --abandon-teardown --reason 'A mistake'",
     ),
 )
@@ -45,9 +46,10 @@ if TYPE_CHECKING:
     multiple=True,
     type=text_value,
     metavar="UNIT",
-    help="The unit to recover; repeatable with --retry and --abandon-teardown.",
+    help="The unit to recover; repeatable except with --accept.",
 )
 @click.option("--retry", is_flag=True, help="Allow the next reconcile to run the unit again.")
+@click.option("--unchanged", is_flag=True, help="Record that the attempts since the last success changed nothing.")
 @single_option("--accept", metavar="RUN", help="Accept the result that this run checkpointed for the unit.")
 @click.option("--abandon-teardown", is_flag=True, help="Stop the unit's started or requested teardown.")
 @single_option(
@@ -68,13 +70,15 @@ def command(
     output: str,
     abandon_teardown: bool = False,
     from_file: Path | None = None,
+    unchanged: bool = False,
 ) -> "Exit":
     """Recover interrupted runs, or resolve failed and uncertain units.
 
     Without --unit, imports the results of runs that were killed, were cancelled, could not push or had their lease
-    broken. With --unit, records --retry, --accept or --abandon-teardown for the next reconcile. Does not run any units.
+    broken. With --unit, records --retry, --unchanged, --accept or --abandon-teardown for the next reconcile. Does not
+    run any units.
     """
-    _check(units, retry, accept, reason, abandon_teardown)
+    _check(units, retry, accept, reason, abandon_teardown, unchanged)
     if units and from_file is not None:
         raise click.UsageError("--from-file imports a whole run, so it cannot be combined with --unit.")
     from nyl.cli.shared.invocation import View, run_leased
@@ -84,6 +88,7 @@ def command(
         RecoverRequest,
         UnitDecision,
         abandon_teardowns,
+        discard_attempts,
         recover_environment,
         recover_unit,
         retry_units,
@@ -94,6 +99,8 @@ def command(
         recover = partial(recover_unit, request=request, decision=UnitDecision(units[0], accept))
     elif retry:
         recover = partial(retry_units, request=request, units=units)
+    elif unchanged:
+        recover = partial(discard_attempts, request=request, units=units)
     elif abandon_teardown:
         recover = partial(abandon_teardowns, request=request, units=units)
     else:
@@ -101,13 +108,15 @@ def command(
     return run_leased(recover, View(Form(output), environment=environment), OPERATION)
 
 
-def _check(units: tuple[str, ...], retry: bool, accept: str | None, reason: str | None, abandon: bool) -> None:
+def _check(
+    units: tuple[str, ...], retry: bool, accept: str | None, reason: str | None, abandon: bool, unchanged: bool
+) -> None:
     if not units and (retry or accept is not None):
         raise click.UsageError("--retry and --accept require --unit.")
-    if not units and abandon:
-        raise click.UsageError("--abandon-teardown requires --unit.")
-    if units and [retry, accept is not None, abandon].count(True) != 1:
-        raise click.UsageError("--unit requires either --retry or --accept RUN, or else --abandon-teardown.")
+    if not units and (abandon or unchanged):
+        raise click.UsageError(f"{'--abandon-teardown' if abandon else '--unchanged'} requires --unit.")
+    if units and [retry, accept is not None, abandon, unchanged].count(True) != 1:
+        raise click.UsageError("--unit requires either --retry or --accept RUN, --unchanged or --abandon-teardown.")
     if units and not (reason or "").strip():
         raise click.UsageError("--unit requires --reason TEXT.")
     if accept is not None and len(set(units)) > 1:

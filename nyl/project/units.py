@@ -94,6 +94,10 @@ def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclarati
     return {entry["name"]: AttestationDeclaration(entry.get("from") == "external") for entry in entries}
 
 
+SCRIPT_KIND = "Command"
+"""The kind whose effects nyl can neither plan nor track."""
+
+
 class UnitAddress(Struct, frozen=True):
     """A reference to a unit. `environment` is None for the current environment."""
 

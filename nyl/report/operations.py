@@ -55,8 +55,7 @@ def _recovery(report: Report) -> Iterator[str]:
     environment = report.environments[0].environment
     if broken := details.get("leaseBroken"):
         yield f"{person(broken['by'])} broke the lease {_when(broken['at'], report)}: {broken['reason']}"
-    if "condition" in details:
-        yield from _cleared("The unit", details, report)
+    yield from _cleared("The unit", details, report)
     for unit, cleared in details.get("units", {}).items():
         yield from _cleared(f"`{unit}`", cleared, report)
     for name, sentence in (
@@ -77,9 +76,11 @@ def _recovery(report: Report) -> Iterator[str]:
 
 
 def _cleared(subject: str, details: Mapping[str, Any], report: Report) -> Iterator[str]:
-    condition = details["condition"]
-    yield f"{subject} is no longer marked as {condition['state']} ({condition['reason']})."
-    for checkpoint in details["evidence"]:
+    if condition := details.get("condition"):
+        yield f"{subject} is no longer marked as {condition['state']} ({condition['reason']})."
+    if "unchanged" in details:
+        yield f"{subject} keeps its receipt, and runs again only if its inputs differ from that receipt's."
+    for checkpoint in details.get("evidence", ()):
         finished = f" {_when(checkpoint['finishedAt'], report)}" if checkpoint["finishedAt"] else ""
         yield f"Run {checkpoint['run']} recorded `{checkpoint['result']}`{finished}: {checkpoint['why']}."
 

@@ -45,7 +45,7 @@ from nyl.engine.run.agenda import RunFacts, RunOutcome
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.leaving import leaving_warning
 from nyl.engine.run.producers import UpstreamOutcome
-from nyl.engine.run.removal_checks import decommission_policies
+from nyl.engine.run.removal_checks import check_decommission
 from nyl.engine.run.reviews import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.engine.run.teardown_reports import planned_deletions, planned_rest
@@ -334,7 +334,7 @@ def _preview(invocation: Invocation, environment: Environment, named: frozenset[
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
     if named is None:
         intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
-        lifecycle.kinds.policies.update(decommission_policies(workspace, environment, ledger))
+        check_decommission(workspace, environment, ledger, lifecycle.kinds)
     else:
         intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
         for unit in unknown_units(named, ledger.recorded):

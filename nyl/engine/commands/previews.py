@@ -223,7 +223,7 @@ class Previews(Struct):
         converges = self.survey.prepared.environment.drift_repair is DriftRepair.CONVERGE
         restores = converges and drift_of(observed, ledger.snapshot) is not None
         receipt = observed.receipt if observed and not (observed.condition or repair_of(observed)) else None
-        current = receipt is not None and receipt.execution_key == key and not restores
+        current = receipt is not None and receipt.execution_key == key and not (restores or ledger.has_attempt(name))
         return Decision(DecisionStatus.CURRENT if current else DecisionStatus.READY, restores=restores)
 
     def _may_run(self, unit: CheckedUnit, resolution: Resolution) -> bool:

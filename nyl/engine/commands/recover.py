@@ -3,7 +3,7 @@
 Neither executes a unit or keeps a run ref. One push writes the transition and releases the lease.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from datetime import timedelta
 from functools import partial
@@ -24,19 +24,21 @@ from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.promotions import confirm_promotion
 from nyl.engine.prepare.states import runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.attempts import attempts_of, for_teardown, has_attempt, with_known_attempts, without_attempts
 from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.decision import RunRules
 from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.evidence import EvidenceCheckpoint, evidence_of, obsolete_evidence
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import (
     Kind,
+    abandon_command,
     decide_lifecycle,
     is_in_progress,
     is_permitted,
     without_teardown,
     without_teardown_condition,
 )
-from nyl.engine.rules.takeover import EvidenceCheckpoint, evidence_of, obsolete_evidence
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.agenda import RunFacts, RunOutcome
 from nyl.engine.run.conclusion import Conclusion
@@ -66,7 +68,6 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot
-from nyl.units.outcomes import FailureCategory
 
 OPERATION = "recover"
 _NO_STATE = frozenset({Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_DIVERGED})
@@ -121,28 +122,12 @@ def recover_unit(workspace: Workspace, request: RecoverRequest, decision: UnitDe
 
 def retry_units(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
     """Clear the conditions of several units in one commit. Raises like `recover_unit`, without changing any unit."""
-    operation = StateOperation(OPERATION, request.environment, request.author, request.wait_lease)
-    names = named_units(request.environment, units)
+    return _decide_units(workspace, request, units, retry, "retry")
 
-    def decide(snapshot: StateSnapshot, _actor: Actor) -> StateChange:
-        changes = {unit: retry(snapshot, unit, request.reason) for unit in names}
-        if len(names) == 1:
-            return changes[names[0]]
-        observed = {unit: change.transition.observed[unit] for unit, change in changes.items()}
-        return StateChange(
-            DraftTransition(
-                observed=observed,
-                summary={
-                    "units": {unit: {"result": "retry", "reason": request.reason} for unit in names},
-                    "conditions": {unit: change.transition.summary["condition"] for unit, change in changes.items()},
-                },
-                consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, observed)),
-            ),
-            count=f"{len(names)} retry",
-            details={"units": {unit: change.details for unit, change in changes.items()}},
-        )
 
-    return operate(workspace, operation, decide)
+def discard_attempts(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
+    """Make the receipts of several units count again, in one transition. Raises like `recover_unit`."""
+    return _decide_units(workspace, request, units, unchanged, "unchanged")
 
 
 def abandon_teardowns(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
@@ -179,27 +164,41 @@ def abandon_teardowns(workspace: Workspace, request: RecoverRequest, units: Sequ
 
 
 def retry(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
-    """Clear a unit's condition so that the next run retries it. Keep its receipt and repair.
+    """Clear a unit's condition so that the next run retries it. Keep its receipt, repair and attempts.
 
-    After an abandoned teardown the condition becomes retryable instead, because the receipt must not become current.
     Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED for a unit without a condition.
     """
     observed, condition = _with_condition(snapshot, unit)
     cleared = replace(observed, condition=None)
-    if abandoned := observed.receipt.abandoned_teardown if observed.receipt else None:
-        failed = Condition(
-            ConditionState.FAILED,
-            condition.run,
-            condition.since,
-            _describe(abandoned),
-            condition.execution_key,
-            category=str(FailureCategory.EXECUTION),
-            retryable=True,
-        )
-        cleared = replace(observed, condition=failed)
     after = cleared if cleared.receipt or cleared.teardown or cleared.repair or cleared.claims else None
-    fields = {"result": "retry", "reason": reason}
-    return _change(snapshot, unit, after, condition, fields)
+    document = snapshot.desired[unit]
+    if attempts_of(document, after) != attempts_of(document, observed):
+        document = with_known_attempts(document, observed)
+    return _change(snapshot, document, after, condition, {"result": "retry", "reason": reason})
+
+
+def unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
+    """Discard the attempts since a unit's receipt, and restore the desired document of that receipt.
+
+    Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED without a receipt, without an attempt, or during a teardown.
+    """
+    environment, document = snapshot.environment, snapshot.desired.get(unit)
+    if document is None:
+        raise no_such_unit(environment, unit, snapshot.desired)
+    observed, subject = snapshot.observed.get(unit), f"Unit {unit} of {environment}"
+    if is_in_progress(document):
+        fix = f"run {abandon_command(document.unit)} first"
+        raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
+    if observed is None or observed.receipt is None:
+        message = f"{subject} has never succeeded, so it has no receipt to keep."
+        raise _refused(snapshot, unit, message, _retry_fix(snapshot, unit))
+    if observed.condition is None and not has_attempt(document, observed):
+        fix = f"check the unit's status with `nyl status -e {environment}`"
+        raise _refused(snapshot, unit, f"{subject} has had no attempt since its last success.", fix)
+    after = replace(observed, receipt=replace(observed.receipt, abandoned_teardown=None), condition=None)
+    fields = {"result": "unchanged", "reason": reason}
+    change = _change(snapshot, without_attempts(document, observed), after, observed.condition, fields)
+    return replace(change, details={**change.details, "unchanged": [unit]})
 
 
 def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateChange:
@@ -223,7 +222,7 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateCh
     claims = evidence.checkpoint.observed.claims
     after = ObservedUnit(document.unit, receipt, repair=observed.repair, extra=observed.extra, claims=claims)
     fields = {"executionKey": receipt.execution_key, "result": "accepted", "run": run, "reason": reason}
-    change = _change(snapshot, unit, after, condition, fields)
+    change = _change(snapshot, document, after, condition, fields)
     transition = replace(
         change.transition,
         artifacts={unit: dict(evidence.checkpoint.artifacts)},
@@ -245,6 +244,39 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
     if condition.work is not Work.EXECUTION:
         fields["work"] = str(condition.work)
     return fields
+
+
+def _decide_units(
+    workspace: Workspace,
+    request: RecoverRequest,
+    units: Sequence[str],
+    change_of: Callable[[StateSnapshot, str, str], StateChange],
+    result: str,
+) -> Report:
+    operation = StateOperation(OPERATION, request.environment, request.author, request.wait_lease)
+    names = named_units(request.environment, units)
+
+    def decide(snapshot: StateSnapshot, _actor: Actor) -> StateChange:
+        changes = {unit: change_of(snapshot, unit, request.reason) for unit in names}
+        if len(names) == 1:
+            return changes[names[0]]
+        drafts = {unit: change.transition for unit, change in changes.items()}
+        observed = {unit: document for draft in drafts.values() for unit, document in draft.observed.items()}
+        return StateChange(
+            DraftTransition(
+                desired={unit: document for draft in drafts.values() for unit, document in draft.desired.items()},
+                observed=observed,
+                summary={
+                    "units": {unit: {"result": result, "reason": request.reason} for unit in names},
+                    "conditions": {unit: draft.summary.get("condition") for unit, draft in drafts.items()},
+                },
+                consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, observed)),
+            ),
+            count=f"{len(names)} {result}",
+            details={"units": {unit: change.details for unit, change in changes.items()}},
+        )
+
+    return operate(workspace, operation, decide)
 
 
 def _recover(invocation: Invocation, request: RecoverRequest, identity: Identity) -> Report:
@@ -336,6 +368,8 @@ def _mark_leaving(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKind
         document = ledger.desired.get(name)
         if document is None:
             continue
+        if owned.get(name) != (document.unit.api_version, document.unit.kind):
+            document = for_teardown(document, ledger.observed_of(name))
         move = decide_lifecycle(document, owned.get(name), kinds.leaving_effect(document))
         if move.document is not None:
             ledger.desired[name] = move.document
@@ -401,18 +435,25 @@ def _with_condition(snapshot: StateSnapshot, unit: str) -> tuple[ObservedUnit, C
 
 
 def _change(
-    snapshot: StateSnapshot, unit: str, after: ObservedUnit | None, condition: Condition, fields: Mapping[str, str]
+    snapshot: StateSnapshot,
+    document: DesiredUnit,
+    after: ObservedUnit | None,
+    condition: Condition | None,
+    fields: Mapping[str, str],
 ) -> StateChange:
+    unit = document.unit.name
     evidence = [candidate.described() for candidate in evidence_of(unit, snapshot)]
     needless = obsolete_evidence(snapshot.evidence, snapshot.observed, {unit: after})
+    cleared = {"condition": condition_fields(condition)} if condition else {}
     return StateChange(
         DraftTransition(
-            observed={unit: after},
-            summary={"units": {unit: dict(fields)}, "condition": condition_fields(condition)},
+            desired={unit: document} if document != snapshot.desired[unit] else {},
+            observed={unit: after} if after != snapshot.observed.get(unit) else {},
+            summary={"units": {unit: dict(fields)}, **cleared},
             consumes=Consumption(evidence=needless),
         ),
         count=f"1 {fields['result']}",
-        details={"condition": condition_fields(condition), "evidence": evidence},
+        details={**cleared, "evidence": evidence},
     )
 
 

@@ -18,8 +18,9 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import States, environment_named, runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.lifecycle import abandon_command, never_ran
-from nyl.engine.rules.takeover import obsolete_evidence
+from nyl.engine.rules.attempts import may_exist
+from nyl.engine.rules.evidence import obsolete_evidence
+from nyl.engine.rules.lifecycle import abandon_command
 from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.transaction import (
     DraftTransition,
@@ -229,12 +230,13 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
         if document is None:
             raise no_such_unit(snapshot.environment, unit, snapshot.desired)
         obstacle = _forget_obstacle(document)
-        unused = document.lifecycle is LifecycleState.ACTIVE and never_ran(document, snapshot.observed.get(unit))
+        is_incarnation = document.lifecycle is LifecycleState.ACTIVE and document.unit.uid is not None
+        unused = is_incarnation and not may_exist(document, snapshot.observed.get(unit))
         if obstacle is not None and not unused:
             raise _unit_in_use(snapshot.environment, unit, *obstacle)
     after = dict.fromkeys(units)
     results = {unit: {"result": "forgotten", "uid": snapshot.desired[unit].unit.uid} for unit in units}
-    used = [unit for unit in units if not never_ran(snapshot.desired[unit], snapshot.observed.get(unit))]
+    used = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
     return StateChange(
         DraftTransition(
             desired=after,

@@ -36,13 +36,14 @@ from nyl.engine.run.approvals import Approvable, bind_approvals, check_named, fi
 from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.executor import UnitExecutor
-from nyl.engine.run.removal_checks import decommission_policies
+from nyl.engine.run.removal_checks import check_decommission
 from nyl.engine.run.run import Run
 from nyl.engine.run.source_checks import imported_record
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.engine.run.teardown_warnings import deletion_warnings
 from nyl.engine.run.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.run.transaction import Transaction, landed_section, summary
+from nyl.engine.run.twins import moved_warning
 from nyl.engine.run.unit_reports import condition_warnings, imported_report, why_not_started
 from nyl.project.resources import Environment
 from nyl.state.model.documents import (
@@ -150,6 +151,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             details=self._summary_details,
             diagnostics=(
                 *takeover.warnings,
+                *(moved_warning(self.ledger, name) for name in self.ledger.look_alikes),
                 *deletion_warnings(environment, self.deletions),
                 *condition_warnings(environment, (row for row in self.units if row.unit not in pending)),
                 *extra,
@@ -235,9 +237,8 @@ class TeardownRun(Run):
         self._lifecycle = lifecycle_work(self._invocation.states, facts, permissions, owned, executor)
         if request.everything:
             source = self._recorded.source_commit
-            self._lifecycle.kinds.policies.update(
-                decommission_policies(self._workspace, self._environment, ledger, source)
-            )
+            check_decommission(self._workspace, self._environment, ledger, self._lifecycle.kinds, source)
+            self._lifecycle.owned = {name: kind for name, kind in owned.items() if name not in ledger.look_alikes}
         self._bind_approvals(ledger, self._units, self._lifecycle)
         return facts
 

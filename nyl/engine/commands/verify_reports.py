@@ -15,6 +15,7 @@ from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.results import Finding, UnitReport
 from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, reapply_options
 from nyl.project.resources import DriftRepair
@@ -96,7 +97,7 @@ def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_
         return f"it is {document.lifecycle.value}"
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
-    if receipt.execution_key != document.execution_key:
+    if receipt.execution_key != document.execution_key or has_attempt(document, observed):
         return "its receipt is out of date"
     return None if can_verify else f"it is {with_article(document.unit.kind)} that does not support verification"
 

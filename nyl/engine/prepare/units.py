@@ -34,7 +34,7 @@ from nyl.engine.model.references import (
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
 from nyl.project.templating.units import Rendering, check_moved_from
-from nyl.project.units import ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
+from nyl.project.units import SCRIPT_KIND, ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.units.admission import check_admission, secret_keys
 from nyl.units.completion import Completes, Completion, Expands, Expansion
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit
@@ -75,7 +75,7 @@ class CheckedUnit(Struct, frozen=True):
     @property
     def is_script(self) -> bool:
         """Whether the unit is a Command, whose effects nyl cannot plan."""
-        return self.rendered.kind == "Command"
+        return self.rendered.kind == SCRIPT_KIND
 
     @property
     def reports_digest(self) -> bool:

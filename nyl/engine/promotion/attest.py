@@ -21,6 +21,7 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.promotion.evidence import EvidenceLog
 from nyl.engine.promotion.states import SettledStates, scope_label
 from nyl.engine.rules.approvals import Approver, ApproverLookup
+from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import environment_names, merge_results
 from nyl.engine.run.approvals import find_requester
 from nyl.engine.run.transaction import (
@@ -286,7 +287,7 @@ def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
     if desired.deletion is not None or desired.lifecycle is LifecycleState.RETAINED:
         raise _stale(snapshot, unit, "it has left the environment or is being torn down")
     subject = receipt_subject(observed)
-    if subject is None or subject.execution_key != desired.execution_key:
+    if subject is None or subject.execution_key != desired.execution_key or has_attempt(desired, observed):
         raise _stale(snapshot, unit, "it has no current receipt")
     return subject
 

@@ -10,6 +10,7 @@ from nyl.core.clock import Instant
 from nyl.core.text import enumerated
 from nyl.engine.model.results import AttestationReport, Result
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
+from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import attestation_reports, environment_names
 from nyl.engine.rules.drift import DRIFTED
 from nyl.state.model import snapshot as snapshots
@@ -368,4 +369,5 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
         return "held"
     if not (desired and observed and observed.receipt):
         return "no receipt"
-    return "outdated receipt" if observed.receipt.execution_key != desired.execution_key else None
+    is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
+    return None if is_current else "outdated receipt"

@@ -139,11 +139,14 @@ def decide(
     observed: ObservedUnit | None,
     policy: RecoveryPolicy,
     inspected: InspectOutcome | None = None,
+    *,
+    attempted: bool = False,
 ) -> Decision:
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
     A condition takes precedence over the execution key: an uncertain unit reruns only if its policy allows, and a
     failed unit only if the failure is retryable. `inspected` is the result of inspecting an uncertain unit.
+    `attempted` is whether an attempt has started since the receipt, which then no longer describes the resources.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
@@ -151,10 +154,19 @@ def decide(
         return _decide_condition(condition, policy, inspected)
     if receipt is None:
         return Decision(DecisionStatus.READY, "no receipt")
+    if receipt.execution_key == key and attempted:
+        return Decision(DecisionStatus.READY, "an unfinished attempt may have changed it since its last success")
     if receipt.execution_key == key:
         return Decision(DecisionStatus.CURRENT)
     recovering = isinstance(inspected, Succeeded)
     return Decision(DecisionStatus.READY, outdated_reason(receipt, behavior_version), recovering)
+
+
+def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: bool) -> bool:
+    """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
+    if attempted or observed is None or observed.condition is None or observed.receipt is None:
+        return False
+    return observed.condition.unstarted and observed.receipt.execution_key == key != observed.condition.execution_key
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:
@@ -252,12 +264,6 @@ def is_uncertain(observed: ObservedUnit | None) -> bool:
     """Return whether the unit has an uncertain condition."""
     condition = observed.condition if observed else None
     return condition is not None and condition.state is ConditionState.UNCERTAIN
-
-
-def has_failed(observed: ObservedUnit | None) -> bool:
-    """Return whether the unit's last execution failed."""
-    condition = observed.condition if observed else None
-    return condition is not None and condition.state is ConditionState.FAILED and condition.work is Work.EXECUTION
 
 
 def key_for_receipt(

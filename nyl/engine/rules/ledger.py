@@ -12,12 +12,13 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import Problems
 from nyl.core.structs import replace
+from nyl.engine.rules.attempts import has_attempt, without_void_attempts
 from nyl.engine.rules.attestations import after_checkpoint
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import abandon_command, after_removal, is_permitted
 from nyl.engine.rules.takeover import Takeover, inherited_entries, runs_needed
 from nyl.project.templating.units import move_error
-from nyl.project.units import RenderedUnit, moved_from
+from nyl.project.units import RenderedUnit, UnitAddress, moved_from
 from nyl.state.model.attestations import Attestation, receipt_subject, results_for
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import ConditionState, Data, DesiredUnit, Hold, LifecycleState, ObservedUnit, Provenance
@@ -32,11 +33,18 @@ NamesInHistory = Callable[[DesiredUnit], Set[str] | None]
 
 
 class LookAlike(Struct, frozen=True):
-    """The new unit that a leaving unit resembles."""
+    """The unit that a leaving unit resembles."""
 
     unit: RenderedUnit
     shares_resources: bool
-    """Whether tearing down the leaving unit would probably destroy the new unit's resources."""
+    """Whether tearing down the leaving unit would probably destroy this unit's resources."""
+    environment: str | None = None
+    """Set for a unit of another environment."""
+
+    @property
+    def address(self) -> str:
+        """The unit's name, or `environment/unit`."""
+        return str(UnitAddress(self.unit.name, self.environment))
 
 
 StoredArtifact = Callable[[StateSnapshot, str, str], Data]
@@ -65,7 +73,7 @@ class Ledger(Struct, dict=True):
     before_renames: StateSnapshot | None = None
     """The state as it is stored, if there are renames."""
     look_alikes: Mapping[str, LookAlike] = {}
-    """Leaving unit -> the new unit that it resembles."""
+    """Leaving unit -> the unit that it resembles."""
     exceeded: dict[str, str] = {}
     """Unit -> why the change planned in this run exceeds its limit."""
     stopped_plans: dict[str, Planned] = {}
@@ -117,6 +125,17 @@ class Ledger(Struct, dict=True):
         if checkpoint is not None and not checkpoint.removed:
             return checkpoint.observed
         return None if unit in self.dropped else self.snapshot.observed.get(unit)
+
+    def has_attempt(self, unit: str) -> bool:
+        """Return whether an attempt has started since the unit's latest receipt."""
+        return has_attempt(self.desired_of(unit), self.observed_of(unit))
+
+    def clear_condition(self, unit: str) -> None:
+        """Remove a unit's condition, and keep its receipt."""
+        observed = self.observed_of(unit)
+        assert observed is not None
+        result = self.results.get(unit) or Checkpoint(observed)
+        self.results[unit] = replace(result, observed=replace(observed, condition=None))
 
     def attestations_of(self, unit: str) -> Mapping[str, Attestation]:
         """Return the attestation results of the unit's latest receipt."""
@@ -254,7 +273,8 @@ def written_documents(
     desired: dict[str, DesiredUnit | None] = {
         name: None for name in dropped if name in before.desired and name not in ledger.desired
     }
-    desired |= {name: doc for name, doc in ledger.desired.items() if before.desired.get(name) != doc}
+    latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
+    desired |= {name: doc for name, doc in latest.items() if before.desired.get(name) != doc}
     observed: dict[str, ObservedUnit | None] = {name: None for name in dropped if name in before.observed}
     results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
     observed |= {name: doc for name, doc in results.items() if before.observed.get(name, ObservedUnit(doc.unit)) != doc}

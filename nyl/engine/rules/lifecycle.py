@@ -156,17 +156,6 @@ def abandon_command(unit: UnitIdentity) -> str:
     return f"`nyl recover -e {unit.environment} --unit {unit.name} --abandon-teardown --reason <text>`"
 
 
-def never_ran(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether every attempt to run a unit ended in a refused claim, so that it has no resources.
-
-    An attempt that passes the ownership checks leaves its claims in one of the documents.
-    """
-    if observed is None or observed.condition is None or observed.receipt or observed.repair:
-        return False
-    refused = observed.condition.category == FailureCategory.OWNERSHIP
-    return refused and document.claims == {} and not observed.claims and not is_in_progress(document)
-
-
 def mark_retained(document: DesiredUnit) -> DesiredUnit:
     """Mark a document as retained."""
     return replace(document, lifecycle=LifecycleState.RETAINED, deletion=None)
@@ -201,7 +190,7 @@ def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: Leaving
 
 def mark_active(document: DesiredUnit) -> DesiredUnit:
     """Mark a document as active."""
-    return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None)
+    return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None)
 
 
 def _settle_deleting(document: DesiredUnit, *, same: bool) -> LifecycleTransition:

@@ -1,14 +1,13 @@
 """Import the results of dead runs into a new run.
 
 `decide_import` decides the outcome of one result, and `Takeover` applies it. A result that arrives after its unit was
-marked uncertain stays on an evidence ref, where `evidence_of` lists it for `nyl recover`.
+marked uncertain stays on an evidence ref, where `rules.evidence` lists it for `nyl recover`.
 
 See "Taking over", "Late checkpoints" and "Recovering a unit" in the Recovery reference.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
-from typing import Any
 
 from msgspec import Struct, field
 
@@ -16,6 +15,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
+from nyl.engine.rules.attempts import without_start
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.lifecycle import is_permitted, mark_pending
@@ -68,7 +68,7 @@ class DeadRunEntry(Struct, frozen=True):
     @property
     def is_receipt(self) -> bool:
         """Whether the execution completed."""
-        return self.checkpoint is not None and _is_receipt(self.checkpoint)
+        return self.checkpoint is not None and is_success(self.checkpoint)
 
     @property
     def waits_for_key(self) -> bool:
@@ -118,35 +118,6 @@ class ImportedDocuments(Struct, frozen=True):
 
     document: DesiredUnit | None = None
     checkpoint: Checkpoint | None = None
-
-
-class EvidenceCheckpoint(Struct, frozen=True):
-    """A checkpoint on an evidence ref. `refusal` explains why it cannot be adopted, or is empty."""
-
-    run: str
-    checkpoint: Checkpoint
-    refusal: str
-
-    @property
-    def adoptable(self) -> bool:
-        """Whether it can become the unit's receipt."""
-        return not self.refusal
-
-    def described(self) -> dict[str, Any]:
-        """Return the fields shown in reports."""
-        observed = self.checkpoint.observed
-        receipt, condition = observed.receipt, observed.condition
-        success = receipt if condition is None else None
-        finished = success.finished_at if success else condition.since if condition else None
-        return {
-            "run": self.run,
-            "executionKey": success.execution_key if success else condition.execution_key if condition else None,
-            "uid": observed.unit.uid,
-            "result": _result(self.checkpoint),
-            "finishedAt": finished.iso() if finished else None,
-            "adoptable": self.adoptable,
-            "why": self.refusal or "its execution key and uid match the unit's desired document",
-        }
 
 
 class Takeover(Struct, dict=True):
@@ -207,7 +178,9 @@ class Takeover(Struct, dict=True):
             self._warn_late(earlier, key, recorded)
         if entry.unit in self._unfinished and not newer:
             self.recovered.add(entry.unit)
-        settled = None if newer else self._imported_documents(entry, decision, snapshot.desired.get(unit), recorded)
+        stored = snapshot.desired.get(unit)
+        entry = _without_start([each for each in entries if not self._is_outdated(each)] or entries, stored, recorded)
+        settled = None if newer else self._imported_documents(entry, decision, stored, recorded)
         if settled is not None:
             self.touched.add(unit)
             if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
@@ -320,21 +293,10 @@ def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit 
     )
 
 
-def obsolete_evidence(
-    evidence: Mapping[str, RunRef], before: Mapping[str, ObservedUnit], changes: Mapping[str, ObservedUnit | None]
-) -> frozenset[str]:
-    """Return the evidence refs that are obsolete after `changes`, in which None marks a deleted document."""
-    return frozenset(evidence) - runs_needed(evidence, {**before, **changes})
-
-
-def evidence_of(unit: str, snapshot: StateSnapshot) -> tuple[EvidenceCheckpoint, ...]:
-    """Return a unit's checkpoints on the evidence refs, newest run first."""
-    document = snapshot.desired.get(unit)
-    return tuple(
-        EvidenceCheckpoint(run, ref.checkpoints[unit], _refusal(ref.checkpoints[unit], document))
-        for run, ref in sorted(snapshot.evidence.items(), reverse=True)
-        if unit in ref.checkpoints
-    )
+def is_success(checkpoint: Checkpoint) -> bool:
+    """Return whether a checkpoint records a successful execution."""
+    observed = checkpoint.observed
+    return checkpoint.work is Work.EXECUTION and observed.receipt is not None and observed.condition is None
 
 
 def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
@@ -345,23 +307,6 @@ def describe_breaks(breaks: Collection[Break]) -> dict[str, object]:
     return {"leaseBroken": {**last, "earlier": earlier} if earlier else last}
 
 
-def _is_receipt(checkpoint: Checkpoint) -> bool:
-    """Return whether a checkpoint records a successful execution."""
-    observed = checkpoint.observed
-    return checkpoint.work is Work.EXECUTION and observed.receipt is not None and observed.condition is None
-
-
-def _result(checkpoint: Checkpoint) -> str:
-    if checkpoint.removed:
-        return "removed"
-    if checkpoint.is_unstarted_teardown:
-        return "pending-teardown"
-    condition = checkpoint.observed.condition
-    if condition is not None:
-        return str(condition.state)
-    return "executed" if checkpoint.work is Work.EXECUTION else "tearing-down"
-
-
 def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
     """Return the units that any dead run was still executing, even if a later run finished them."""
     return frozenset(unit for ref in runs.values() for unit in ref.record.executing)
@@ -369,7 +314,7 @@ def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
 
 def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDecision) -> Diagnostic:
     uncertain = decision.fate is ImportOutcome.UNCERTAIN
-    outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result was discarded"
+    outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result no longer applies"
     accept = f"`nyl recover -e {environment} --unit {entry.unit} --accept {entry.run} --reason <text>`"
     fix = (
         "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise adopt "
@@ -408,6 +353,21 @@ def _describe_result(entry: DeadRunEntry) -> str:
     if entry.checkpoint is not None and entry.checkpoint.observed.condition is not None:
         return "a failure"
     return "the removal" if entry.checkpoint is not None and entry.checkpoint.removed else "an unfinished teardown"
+
+
+def _without_start(
+    entries: Sequence[DeadRunEntry], stored: DesiredUnit | None, recorded: ObservedUnit | None
+) -> DeadRunEntry:
+    """Return the newest entry, with the document from before it if it failed before its first effect."""
+    entry, *earlier = entries
+    condition = entry.checkpoint.observed.condition if entry.checkpoint else None
+    if entry.document is None or condition is None or not condition.unstarted or entry.work is Work.TEARDOWN:
+        return entry
+    if earlier:
+        previous = _without_start(earlier, stored, recorded)
+        stored = previous.document
+        recorded = previous.checkpoint.observed if previous.checkpoint else recorded
+    return replace(entry, document=without_start(entry.document, stored, recorded))
 
 
 def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
@@ -463,9 +423,8 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
     if condition is not None and condition.state is ConditionState.UNCERTAIN:
         return ImportDecision(ImportOutcome.UNCERTAIN)
     if condition is not None:
-        if not condition.retryable or key is None or key == condition.execution_key:
-            return ImportDecision(ImportOutcome.FAILED)
-        return ImportDecision(ImportOutcome.DROPPED, superseded=True)
+        is_superseded = condition.retryable and key not in (None, condition.execution_key)
+        return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
         return ImportDecision(ImportOutcome.IMPORTED)
     # The receipt is for outdated inputs. It can be discarded only if the execution changed nothing.
@@ -474,21 +433,6 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
     return ImportDecision(
         ImportOutcome.UNCERTAIN, f"run {entry.run} executed it with inputs that have since changed", superseded=True
     )
-
-
-def _refusal(checkpoint: Checkpoint, document: DesiredUnit | None) -> str:
-    receipt = checkpoint.observed.receipt
-    if not _is_receipt(checkpoint) or receipt is None:
-        return "it is not a receipt"
-    if document is None:
-        return "the unit has no desired document"
-    if document.lifecycle is LifecycleState.HELD:
-        return "the unit is held"
-    if checkpoint.observed.unit.uid != document.unit.uid:
-        return f"its uid does not match the unit's desired document ({document.unit.uid})"
-    if receipt.execution_key != document.execution_key:
-        return f"its execution key does not match the unit's desired document ({document.execution_key})"
-    return ""
 
 
 def _describe_break(lease_break: Break) -> dict[str, object]:

@@ -47,6 +47,10 @@ class TeardownStatus(Enum):
     """Its state is deleted and its resources are kept."""
     UNPERMITTED = "unpermitted"
     """It waits for --allow-teardown."""
+    UNREQUESTED = "unrequested"
+    """It waits for `nyl teardown --unit`, because its teardown may delete resources that are not its own."""
+    HAS_PRODUCERS = "has-producers"
+    """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
     """It waits for the deleting units that depend on it."""
     WAITING = "waiting"
@@ -104,6 +108,10 @@ class TeardownFacts(Struct, frozen=True):
     review: ReviewDecision = ReviewDecision()
     declared: bool = False
     """Whether the ownership set has a unit of the same name and kind."""
+    unproven: bool = False
+    """Whether it is a script whose recorded spec never succeeded."""
+    protects: tuple[str, ...] = ()
+    """The producers that `nyl teardown --all` spares because this unit keeps its resources."""
 
 
 class Permissions(Struct, frozen=True):
@@ -123,7 +131,13 @@ class Permissions(Struct, frozen=True):
     """The plan that deletions are limited to."""
 
 
-_OBSTACLES = (TeardownStatus.HAS_DEPENDENTS, TeardownStatus.UNREADY, TeardownStatus.BROKEN)
+_OBSTACLES = (
+    TeardownStatus.HAS_DEPENDENTS,
+    TeardownStatus.HAS_PRODUCERS,
+    TeardownStatus.UNREQUESTED,
+    TeardownStatus.UNREADY,
+    TeardownStatus.BROKEN,
+)
 _QUEUES = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
@@ -148,6 +162,9 @@ def decide_teardown(
     """
     if facts.held:
         return TeardownDecision(TeardownStatus.HELD)
+    if facts.protects:
+        reason = f"it stays in the state because it uses {', '.join(facts.protects)}"
+        return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
     unreviewed = _unreviewed(facts)
     if facts.effect is not LeavingEffect.TEARDOWN:
         return (
@@ -157,12 +174,10 @@ def decide_teardown(
                 TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
             )
         )
-    stuck = _decide_condition(facts) or unreviewed
+    stuck = _decide_condition(facts) or _unrequested(facts) or unreviewed
     if stuck is not None:
         return stuck
     document = facts.document
-    if successor := successor_of(document):
-        return TeardownDecision(TeardownStatus.UNPERMITTED, f"{successor} appears to manage the same resources")
     repair, policy = repair_of(facts.observed), effective_policy(facts.policy, facts.observed)
     subject = ApprovalSubject(document.execution_key, document.unit.uid, policy, facts.replanned, repair is not None)
     missing = missing_approval_reason(subject, approval, repair_approval_reason(repair) or _approval_reason(facts))
@@ -188,6 +203,22 @@ def block_for_dependents(decision: TeardownDecision, document: DesiredUnit, user
     if decision.status not in READY_OR_UNAPPROVED or is_in_progress(document) or not users:
         return decision
     return TeardownDecision(TeardownStatus.HAS_DEPENDENTS, f"used by {', '.join(users)}", tuple(users))
+
+
+def protected_producers(
+    needs: Mapping[str, Set[str]], order: Iterable[str], keeping: Set[str], torn_down: Set[str]
+) -> dict[str, tuple[str, ...]]:
+    """Return the units of `keeping` that cannot be released yet, each with its producers that are not released.
+
+    A released unit leaves no record of its producers, so a repeated `nyl teardown --all` would destroy them. `order`
+    lists producers first.
+    """
+    protected: dict[str, tuple[str, ...]] = {}
+    for unit in order:
+        remaining = sorted(need for need in needs[unit] if need in torn_down or need in protected)
+        if unit in keeping and remaining:
+            protected[unit] = tuple(remaining)
+    return protected
 
 
 def queued_deletions(decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
@@ -254,6 +285,16 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
 def _unreviewed(facts: TeardownFacts) -> TeardownDecision | None:
     refusal = facts.review.refusal
     return TeardownDecision(TeardownStatus.UNAPPROVED, refusal, digest=facts.replanned) if refusal else None
+
+
+def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
+    if successor := successor_of(facts.document):
+        return TeardownDecision(TeardownStatus.UNREQUESTED, f"{successor} appears to manage the same resources")
+    if facts.unproven and not is_permitted(facts.document):
+        unit = facts.document.unit
+        command = f"`nyl teardown -e {unit.environment} --unit {unit.name}`"
+        return TeardownDecision(TeardownStatus.UNREQUESTED, f"its spec never succeeded, so it waits for {command}")
+    return None
 
 
 def _behind(facts: TeardownFacts) -> TeardownDecision | None:

@@ -18,6 +18,7 @@ from nyl.engine.model.results import Explanation, Result
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.approvals import Approver, digest_mismatch_reason
+from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.execution_key import changed_inputs
@@ -234,10 +235,11 @@ def desired_document(
 
 
 def changed_without_running(recorded: DesiredUnit | None, document: DesiredUnit) -> bool:
-    """Return whether a current unit changed outside its execution key, or its snapshot was committed."""
+    """Return whether a current unit differs from its recorded document, or its snapshot was committed."""
     return recorded is not None and (
         (recorded.spec, recorded.resolved_spec, recorded.readiness)
         != (document.spec, document.resolved_spec, document.readiness)
+        or recorded.execution_key != document.execution_key
         or (is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision))
     )
 
@@ -293,6 +295,7 @@ def condition_checkpoint(
         category=str(outcome.category) if isinstance(outcome, Failed) else None,
         retryable=isinstance(outcome, Failed) and outcome.retryable,
         work=work,
+        unstarted=isinstance(outcome, Failed) and not outcome.started and work is Work.EXECUTION,
     )
     receipt = recorded.receipt if recorded else None
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
@@ -367,6 +370,6 @@ def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Exp
     receipt = observed.receipt if observed else None
     if receipt is None or receipt.execution_key == resolution.key:
         return None
-    return changed_inputs(
-        unit.driver, resolution.resolved_spec, resolution.inputs, ledger.desired_of(unit.name), receipt
-    )
+    recorded = ledger.desired_of(unit.name)
+    succeeded = last_success(recorded, observed) if recorded else None
+    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)

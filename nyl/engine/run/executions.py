@@ -13,6 +13,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.checkouts import RecordedUnit
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.rules.attempts import start_record, without_start
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
@@ -65,6 +66,8 @@ class Executions(Struct, frozen=True):
     stops_at_waits: bool = False
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
+    _previous: dict[str, DesiredUnit | None] = {}
+    """The documents that the start records replaced."""
 
     @property
     def ledger(self) -> Ledger:
@@ -108,9 +111,9 @@ class Executions(Struct, frozen=True):
     def begin(self, name: str) -> Started:
         """Build a unit's desired document and reserve its claims."""
         unit, resolution = self.units[name], self.resolver.resolutions[name]
-        document = desired_document(self.facts, unit, resolution, self.ledger.desired_of(name))
-        # The new document replaces the receipt's even if the execution fails.
         recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
+        self._previous[name] = recorded
+        document = start_record(desired_document(self.facts, unit, resolution, recorded), recorded, observed)
         previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous is not None:
             document = replace(document, previous_commit=previous)
@@ -125,16 +128,18 @@ class Executions(Struct, frozen=True):
             unit,
             document,
             decision,
-            lambda: self.execute(unit, document, receipt, allowed),
+            lambda: _retryable_if_unstarted(self.execute(unit, document, receipt, allowed)),
             changes_of(unit, resolution, self.ledger),
         )
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result, with the resources that it claimed."""
-        result = self._result(ended)
-        request = self.claims.requests.get(ended.unit) if self.claims else None
-        if request and request.error is not None:  # release the claims that the start record reserved
-            self.ledger.desired[ended.unit] = replace(ended.started.document, claims=request.reserved)
+        """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
+        name, result = ended.unit, self._result(ended)
+        if isinstance(ended.outcome, Failed) and not ended.outcome.started:
+            observed = self.ledger.observed_of(name)
+            self.ledger.desired[name] = without_start(ended.started.document, self._previous[name], observed)
+            return result
+        request = self.claims.requests.get(name) if self.claims else None
         if request and (request.confirmed or isinstance(ended.outcome, Succeeded)):
             return replace(result, observed=replace(result.observed, claims=request.wanted))
         return result
@@ -253,3 +258,10 @@ def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[
         if left in ([], seen):
             return
         seen = left
+
+
+def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
+    """An operator has no effects to check after such a failure, whatever the unit's recovery policy."""
+    if isinstance(outcome, Failed) and not outcome.started:
+        return replace(outcome, retryable=True)
+    return outcome

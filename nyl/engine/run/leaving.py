@@ -1,21 +1,15 @@
-"""Track the units that leave the ownership set: their lifecycle, their order and the results of their teardowns.
+"""Track the units that leave the ownership set: their lifecycle and the results of their teardowns."""
 
-Consumers leave before their producers, including consumers in other environments. See "Order" in the Deletion and holds
-reference.
-"""
-
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from functools import cached_property
-from typing import Any
+from collections.abc import Callable, Iterable, Mapping, Set
 
 from msgspec import Struct, field
 
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.engine.model.references import cycle_of, dependents_of
+from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
-from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.declarations import RecordedKinds, policy_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import (
@@ -24,95 +18,29 @@ from nyl.engine.rules.lifecycle import (
     LifecycleChange,
     LifecycleTransition,
     decide_lifecycle,
+    is_partly_removed,
     with_successor,
     without_teardown_condition,
 )
-from nyl.engine.rules.teardown import TeardownDecision
+from nyl.engine.rules.teardown import TeardownDecision, TeardownIntent, with_teardown_request
 from nyl.engine.run.agenda import Ended, RunFacts, condition_checkpoint
-from nyl.project.resources import Environment
+from nyl.engine.run.dependents import ledger_needs
+from nyl.project.units import DeletionPolicy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Data,
+    DeletionReason,
     DesiredUnit,
     LifecycleState,
     ObservedUnit,
-    Provenance,
     TeardownWait,
     UnitIdentity,
     Work,
 )
-from nyl.state.model.snapshot import StateSnapshot, environment_names, former_names
-from nyl.units.outcomes import Failed, Removed, Uncertain, Waiting
+from nyl.units.driver import TeardownOrder
+from nyl.units.outcomes import Failed, FailureCategory, Removed, Uncertain, Waiting
 
-Needs = Mapping[str, frozenset[str]]
-"""Unit -> the units of its environment that it depends on."""
-
-_UNREADABLE = "possibly "
 _LEAVING = (LifecycleState.ACTIVE, LifecycleState.DELETING)
-
-
-class LeavingGraph:
-    """Tracks which leaving units wait for which while their deletions complete."""
-
-    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
-        self.leaving = set(leaving)
-        self.consumers = dependents_of(needs)
-        self._cyclic_needs = needs if cycle_of(needs) else {}
-        self._awaited: dict[str, set[str]] = {}
-        self._waiters: dict[str, set[str]] = {}
-
-    def wait(self, unit: str) -> frozenset[str]:
-        """Record and return the leaving units that `unit` waits for."""
-        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
-        self._awaited[unit] = set(consumers)
-        for consumer in consumers:
-            self._waiters.setdefault(consumer, set()).add(unit)
-        return consumers
-
-    def complete(self, unit: str, *, removed: bool) -> list[str]:
-        """Record that a unit was removed or retained, and return the units that waited only for it."""
-        self.leaving.discard(unit)
-        if removed:
-            self.consumers[unit] = set()
-        waiters = sorted(self._waiters.pop(unit, ()))
-        for waiter in waiters:
-            self._awaited[waiter].discard(unit)
-        return [waiter for waiter in waiters if not self._awaited[waiter]]
-
-
-class ForeignDependents(Struct, dict=True):
-    """Reads each other environment of the project once, without its lease, when the first teardown starts."""
-
-    states: States
-    environment: str
-    environments: Mapping[str, Environment]
-    is_preview: bool = False
-    """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
-
-    def __call__(self, unit: str) -> tuple[str, ...]:
-        """Return the unit's dependents as `environment/unit`.
-
-        An environment with unreadable state counts as a possible dependent; an uninitialized one does not.
-        """
-        found: list[str] = []
-        others = dict(self._read)
-        own = others.pop(self.environment, None)
-        producer = own[1] if isinstance(own, tuple) else None
-        for name, state in others.items():
-            if isinstance(state, NylError):
-                reason = state.diagnostic.message.rstrip(".")
-                found.append(f"{_UNREADABLE}{name}, whose state could not be read: {reason}")
-            else:
-                found += [f"{name}/{user}" for user in _references_to(state[1], self.environment, unit, producer)]
-        return tuple(found)
-
-    @cached_property
-    def _read(self) -> Mapping[str, ReadState | NylError]:
-        if self.environments.keys() <= {self.environment}:
-            return {}
-        if not self.is_preview:
-            self.states.invalidate()
-        return self.states.read_all(self.environments[name] for name in sorted(self.environments))
 
 
 class Settlement(Struct, frozen=True):
@@ -156,66 +84,6 @@ class TeardownRecord(Struct):
             self.incomplete[name] = ended.incomplete
 
 
-def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
-    """Return each unit's dependencies, from its references, its receipt's provenance and `dependsOn`."""
-    return {
-        name: frozenset(need for need in _needs(document, observed.get(name)) if need in desired and need != name)
-        for name, document in desired.items()
-    }
-
-
-def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leaving: Set[str]) -> frozenset[str]:
-    """Return the leaving units that depend on `unit`, directly or through remaining units.
-
-    `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
-    wait for each other.
-    """
-    found, seen, pending = set[str](), {unit}, [unit]
-    while pending:
-        users = consumers.get(pending.pop(), frozenset[str]()) - seen
-        seen |= users
-        found |= users & leaving
-        pending += users - leaving
-    return frozenset(found - _reachable(unit, needs)) if found else frozenset()
-
-
-def teardown_order(needs: Needs) -> tuple[str, ...]:
-    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
-    consumers = dependents_of(needs)
-    remaining, order = set(needs), list[str]()
-    candidates = set(needs)
-    while remaining:
-        free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]
-        order += free
-        remaining.difference_update(free)
-        candidates = {need for name in free for need in needs[name]}
-        for name in free:
-            for need in needs[name]:
-                consumers[need].remove(name)
-    return tuple(order)
-
-
-def are_tombstones(users: Iterable[str]) -> bool:
-    """Return whether all dependents of a unit are tombstones in its own environment."""
-    return not any("/" in user or user.startswith(_UNREADABLE) for user in users)
-
-
-def dependents_fix(environment: str, unit: str, users: Sequence[str]) -> str:
-    """Return the fix for a teardown that its dependents block."""
-    if are_tombstones(users):
-        return (
-            f"if {users[0]} no longer needs {unit}, forget it first with `nyl state forget -e {environment} --unit "
-            f"{users[0]}`; or pass --allow-dependents to tear {unit} down anyway"
-        )
-    if any(user.startswith(_UNREADABLE) for user in users):
-        return "restore access to the state that could not be read, then run this command again"
-    options = " ".join(sorted({f"-e {user.partition('/')[0]}" for user in users if "/" in user}))
-    return (
-        f"remove the references to {environment}/{unit}, or the units that have them, and apply that first with "
-        f"`nyl reconcile {options}` (add --allow-teardown for removed units); then run this command again"
-    )
-
-
 def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool) -> Settlement:
     """Apply each recorded unit's lifecycle transition. Without `deletes`, only returning units change."""
     moves: dict[str, LifecycleTransition] = {}
@@ -225,9 +93,10 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         stays = kind == (document.unit.api_version, document.unit.kind)
         if not stays:
             document = _with_newest_policy(ledger, document, kinds)
+            document = for_teardown(document, ledger.observed_of(name))
         move = decide_lifecycle(document, kind, LeavingEffect.TEARDOWN if stays else kinds.leaving_effect(document))
         similar = ledger.look_alikes.get(name)
-        move = with_successor(move, similar.unit.name if similar and similar.shares_resources else None)
+        move = with_successor(move, similar.address if similar and similar.shares_resources else None)
         if move.change is LifecycleChange.KEPT or not (deletes or move.change in RETURNS):
             continue
         moves[name], before[name] = move, document
@@ -244,6 +113,17 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         and policy_of(document.resolved_spec) != policy_of(stored[name].resolved_spec)
     )
     return Settlement(owned, moves, before, updated)
+
+
+def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
+    """Return a unit's document with a teardown request. One whose twin remains is only marked as leaving."""
+    recorded = ledger.desired_of(name)
+    assert recorded is not None
+    document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
+    effect = kinds.leaving_effect(replace(document, deletion=None))
+    if twin := ledger.look_alikes.get(name):
+        return with_successor(decide_lifecycle(document, None, effect), twin.address).document or document
+    return with_teardown_request(document, intent, effect)
 
 
 def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
@@ -272,22 +152,27 @@ def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     return document.lifecycle is LifecycleState.DELETING
 
 
+def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None) -> bool:
+    """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
+    if document.deletion is None or document.deletion.reason is not DeletionReason.DECOMMISSION:
+        return False
+    return policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or (stored is not None and is_tombstone(stored))
+
+
+def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+    """Return whether a new incarnation follows this one, as in a replacement or a kind change."""
+    reason = document.deletion.reason if document.deletion else None
+    return reason is DeletionReason.KIND_CHANGE or (
+        document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
+    )
+
+
 def citing_tombstones(unit: UnitIdentity, ledger: Ledger, tombstones: Iterable[str] | None = None) -> tuple[str, ...]:
-    """Return the sorted names of the retained units whose receipts reference an incarnation.
-
-    Pass the names of all `tombstones` to avoid a search of the ledger.
-    """
-
-    def cites(name: str) -> bool:
-        observed = ledger.observed_of(name)
-        receipt = observed.receipt if observed else None
-        cited = receipt.provenance.values() if receipt else ()
-        wanted = (unit.environment, unit.name, unit.uid)
-        return any((origin.environment or unit.environment, origin.unit, origin.uid) == wanted for origin in cited)
-
+    """Return the tombstones that use a unit. Exported for compatibility; a run checks every remaining unit."""
     if tombstones is None:
         tombstones = (name for name, document in ledger.recorded.items() if is_tombstone(document))
-    return tuple(sorted(filter(cites, tombstones)))
+    needs = ledger_needs(ledger)
+    return tuple(sorted(name for name in tombstones if unit.name in needs.get(name, ())))
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
@@ -364,6 +249,38 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
             raise AssertionError(f"unexpected teardown outcome: {outcome!r}")
 
 
+def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
+    """Keep a teardown's failed plan from looking like a failed apply, after which no policy would check it.
+
+    This applies without a policy too, because one may be added before the next run.
+    """
+    outcome = ended.outcome
+    if not isinstance(outcome, Failed) or outcome.started or outcome.category is not FailureCategory.EXECUTION:
+        return ended
+    if not is_partly_removed(document, observed) and ended.started.unit.supports_policies:
+        return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
+    return ended
+
+
+def order_of(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
+    """Return the options and the recorded progress that a driver's teardown receives."""
+    wait = observed.teardown if observed else None
+    progress = wait.progress if wait else None
+    return TeardownOrder(progress, confirm_removed=bool(_confirmed_by(document)), allow_incomplete=allow_incomplete)
+
+
+def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
+    """Suggest --source if a teardown's recorded commit is missing."""
+    diagnostic = error.diagnostic
+    if diagnostic.code is not Code.SOURCE_MISSING:
+        return error
+    fix = (
+        f"run `nyl teardown -e {unit.environment} --unit {unit.name} --source <revision>` to tear the unit down with "
+        "another revision's files, or make the commit available again"
+    )
+    return NylError(diagnostic.code, diagnostic.message, fix, environment=unit.environment, unit=unit.name)
+
+
 def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
     """Build the checkpoint of a teardown that failed before its destructive step.
 
@@ -385,36 +302,6 @@ def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) ->
     if receipt is not None and receipt.artifacts:
         details["artifacts"] = sorted(receipt.artifacts)
     return details
-
-
-def _needs(document: DesiredUnit, observed: ObservedUnit | None) -> Iterator[str]:
-    receipt = observed.receipt if observed else None
-    environment = document.unit.environment
-    yield from _own(document.provenance.values(), environment)
-    yield from _own(receipt.provenance.values() if receipt else (), environment)
-    for entry in document.spec.get("dependsOn", ()):
-        name, target = _address(entry)
-        if target in (None, environment):
-            yield name
-
-
-def _own(provenance: Iterable[Provenance], environment: str) -> Iterator[str]:
-    return (origin.unit for origin in provenance if origin.environment in (None, environment))
-
-
-def _address(written: Any) -> tuple[str, str | None]:
-    return (written, None) if isinstance(written, str) else (written["unit"], written.get("environment"))
-
-
-def _reachable(unit: str, needs: Needs) -> set[str]:
-    found: set[str] = set()
-    pending = [unit]
-    while pending:
-        for need in needs.get(pending.pop(), ()):
-            if need not in found:
-                found.add(need)
-                pending.append(need)
-    return found
 
 
 def _with_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
@@ -439,30 +326,3 @@ def _wait(facts: RunFacts, outcome: Waiting, before: TeardownWait | None, now: I
     if before is not None and (before.reason, before.progress) == (outcome.reason, outcome.progress):
         return before
     return TeardownWait(facts.run, before.since if before else now, outcome.reason, outcome.progress)
-
-
-def _references_to(
-    state: StateSnapshot, environment: str, unit: str, producer: StateSnapshot | None = None
-) -> tuple[str, ...]:
-    """Return the units of another environment's state that read a unit of `environment`, or list it in dependsOn.
-
-    With `producer`, the state of `environment`, references recorded before a rename or move also count.
-    """
-    recorded = producer.desired.get(unit) if producer else None
-    uid = recorded.unit.uid if recorded else None
-    # A former name that the producer's environment uses again refers to that other unit.
-    old = set(former_names(recorded)) - producer.desired.keys() if producer and recorded else set()
-    environments = environment_names(producer.record) if producer else {environment}
-    addresses = {(name, origin) for name in (unit, *old) for origin in environments}
-    found = set()
-    for name, document in state.desired.items():
-        observed = state.observed.get(name)
-        receipt = observed.receipt if observed else None
-        origins = [*document.provenance.values(), *(receipt.provenance.values() if receipt else ())]
-        named = {
-            *map(_address, document.spec.get("dependsOn", ())),
-            *((origin.unit, origin.environment) for origin in origins),
-        }
-        if named & addresses or any(origin.uid == uid for origin in origins):
-            found.add(name)
-    return tuple(sorted(found))

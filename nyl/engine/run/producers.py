@@ -15,6 +15,7 @@ from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, stored_artifact
+from nyl.engine.rules.attempts import has_attempt
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestation, Attestations, declared_names, receipt_subject, results_for
@@ -103,7 +104,7 @@ def recorded_producer_receipt(
     if desired.lifecycle is not LifecycleState.HELD:
         if observed.condition is not None:
             return Unavailable(f"{address} is {observed.condition.state}: {observed.condition.reason}")
-        if receipt.execution_key != desired.execution_key:
+        if receipt.execution_key != desired.execution_key or has_attempt(desired, observed):
             return Unavailable(f"the receipt of {address} is out of date", is_pending=True)
     provenance = Provenance(
         address.unit,

@@ -20,6 +20,7 @@ from nyl.engine.rules.decision import forward_only_commit
 from nyl.engine.rules.declarations import Declaration, Lineage, RecordedKinds, decide_policy, follows_source, policy_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.run.resolver import IsOlder
+from nyl.engine.run.twins import surviving_twins
 from nyl.git.history import search_history
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment
@@ -227,18 +228,18 @@ class RemovalEvidence:
         )
 
 
-def decommission_policies(
-    workspace: Workspace, environment: Environment, ledger: Ledger, override: str | None = None
-) -> dict[str, DeletionPolicy]:
-    """Return the policies for `nyl teardown --all`, by uid, from the commit that a reconcile would use.
+def check_decommission(
+    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
+) -> None:
+    """Read the deletion policies and the twins for `nyl teardown --all`, from the commit that a reconcile would use.
 
     Its branch's tip and the last reconciled commit also count, so an outdated checkout or an unmerged branch cannot
     remove Retain. Raises the errors of `deletion_policies`.
     """
-    kinds, record = RecordedKinds(workspace.recorded_driver), ledger.snapshot.environment_record
+    record = ledger.snapshot.environment_record
     documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
     if not documents:
-        return {}
+        return
     remote, deployed = SourceRemote(workspace), record.source_commit if record else None
     commit, is_allowed = _selected_commit(workspace, environment, ledger, override)
     commits = [commit] if commit and remote.has_commit(commit) else []
@@ -249,14 +250,14 @@ def decommission_policies(
         is_contained = is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits)
         commits += [] if is_contained else [deployed]
     decided = [deletion_policies(workspace, environment, each, documents, deployed) for each in commits]
-    policies = {}
     for document in documents:
         found = {each[document.unit.name] for each in decided}
         if not is_allowed:
             found.add(policy_of(document.resolved_spec))
         if found and document.unit.uid is not None:
-            policies[document.unit.uid] = DeletionPolicy.RETAIN if DeletionPolicy.RETAIN in found else found.pop()
-    return policies
+            policy = DeletionPolicy.RETAIN if DeletionPolicy.RETAIN in found else found.pop()
+            kinds.policies[document.unit.uid] = policy
+    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
 
 def deletion_policies(

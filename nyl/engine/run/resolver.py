@@ -19,6 +19,7 @@ from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
 from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.attempts import attempts_of
 from nyl.engine.rules.attestations import attestation_reports, driver_retest_commands
 from nyl.engine.rules.decision import (
     Candidate,
@@ -30,7 +31,7 @@ from nyl.engine.rules.decision import (
     decide_kept,
     decide_unevaluated,
     forward_only_commit,
-    has_failed,
+    is_reverted_failure,
     key_for_receipt,
     permit,
     permit_unevaluated,
@@ -270,9 +271,9 @@ class Resolver:
     def _skips(self, name: str, commit: str, key: str | None) -> bool | None:
         """Return whether the source goes back behind the receipt of `commit`, or from a failed execution to it."""
         recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
-        if recorded and observed and observed.receipt and has_failed(observed):
+        if recorded and observed and observed.receipt and (attempts := attempts_of(recorded, observed)).started:
             is_receipts_version = commit == self._source_commit or key == observed.receipt.execution_key
-            if is_receipts_version and self.is_older(recorded.source_commit):
+            if is_receipts_version and self.is_older(attempts.source_commit or recorded.source_commit):
                 return True
         return self.is_older(commit)
 
@@ -358,7 +359,12 @@ class Resolver:
         observed, inspected = self.ledger.observed_of(unit.name), self.ledger.inspected.get(unit.name)
         if found.key is None:
             return Resolution(decide_unevaluated(observed, found.policy))
-        decision = decide(found.key, unit.driver.behavior_version, observed, found.policy, inspected)
+        attempted = self.ledger.has_attempt(unit.name)
+        if is_reverted_failure(found.key, observed, attempted=attempted) and not self.ledger.is_held(unit.name):
+            self.ledger.clear_condition(unit.name)
+            observed = self.ledger.observed_of(unit.name)
+        version = unit.driver.behavior_version
+        decision = decide(found.key, version, observed, found.policy, inspected, attempted=attempted)
         if decision.status is DecisionStatus.READY and (error := _size_error(unit, found.spec)):
             return Resolution(decide_blocked(error.diagnostic.message, observed), error=error)
         return Resolution(

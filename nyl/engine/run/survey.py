@@ -14,13 +14,14 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.decision import RunRules
+from nyl.engine.rules.decision import DecisionStatus, RunRules
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.agenda import RunFacts, RunOutcome
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.dead_runs import load_ledger
+from nyl.engine.run.dependents import Needs
 from nyl.engine.run.leaving import find_leaving, recorded_before
 from nyl.engine.run.producers import ForeignProducers, UpstreamOutcome
 from nyl.engine.run.removal_checks import check_removals
@@ -29,8 +30,11 @@ from nyl.engine.run.reviews import OwnInputs, check_tip, own_inputs
 from nyl.engine.run.source_checks import check_source, source_is_older
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.engine.run.teardowns import LifecycleWork, kinds_of, lifecycle_work
+from nyl.engine.run.twins import record_twins
 from nyl.engine.run.unit_reports import resolution_errors
 from nyl.state.model.snapshot import StateSnapshot
+
+_WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)
 
 
 class Survey(Struct, frozen=True):
@@ -108,12 +112,13 @@ def resolve_environment(
     is_older = cache(partial(source_is_older, workspace, prepared.source, store))
     if lifecycle.deletes:
         check_removals(prepared, ledger, workspace, is_older)
+    record_twins(workspace, prepared, ledger, history)
     lifecycle.settle(ledger)
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
     foreign = ForeignProducers(states, workspace.worktree.environments, preceding or {})
-    return Resolver(
+    resolver = Resolver(
         units,
         prepared.order,
         own.inputs,
@@ -125,6 +130,8 @@ def resolve_environment(
         is_older=is_older,
         source_commit=prepared.source.commit,
     )
+    lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
+    return resolver
 
 
 def survey_environment(
@@ -196,3 +203,14 @@ def finish_survey(
         (*start.warnings, *(tip.warnings if tip else ())),
         refusals,
     )
+
+
+def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_preview: bool) -> Needs:
+    """Return the producers of the units that are deployed as declared. A preview assumes that executions succeed."""
+    needs = {}
+    for name, resolution in resolver.resolutions.items():
+        if resolution.kept_commit is not None or resolution.status in _WAITS_FOR_OPERATOR:
+            continue
+        if is_preview or resolution.decision.readable:
+            needs[name] = prepared.units[name].needs
+    return needs

@@ -17,7 +17,8 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_permitted
 from nyl.engine.rules.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus, how_to_keep
 from nyl.engine.run.agenda import RunOutcome
-from nyl.engine.run.leaving import Settlement, TeardownRecord, are_tombstones, is_tombstone, remaining_resources
+from nyl.engine.run.dependents import are_local
+from nyl.engine.run.leaving import Settlement, TeardownRecord, is_tombstone, remaining_resources
 from nyl.engine.run.unit_reports import finished_report, imported_report, with_stopped_plan
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
@@ -28,6 +29,7 @@ _STUCK = {
     TeardownStatus.UNCERTAIN: (Result.UNCERTAIN, UnitState.UNCERTAIN),
     TeardownStatus.HELD: (Result.HELD, UnitState.HELD),
     TeardownStatus.RETAIN: (Result.RETAINED, UnitState.RETAINED),
+    TeardownStatus.HAS_PRODUCERS: (Result.RETAINED, UnitState.RETAINED),
     TeardownStatus.RELEASE: (Result.RELEASED, UnitState.PENDING_TEARDOWN),
 }
 HELD_DETAIL = "its deletion waits until the hold is lifted"
@@ -41,6 +43,7 @@ _BLOCKED_ACTIONS = {
     TeardownStatus.FAILED: Action.BLOCKED,
     TeardownStatus.UNCERTAIN: Action.BLOCKED,
     TeardownStatus.HELD: Action.HELD,
+    TeardownStatus.HAS_PRODUCERS: Action.RETAIN,
 }
 
 
@@ -125,7 +128,7 @@ class Deletions(Struct, frozen=True, dict=True):
         for name, document in self.kept():
             held = document.lifecycle is LifecycleState.HELD
             report = self.recorded_report(name, UnitState.HELD if held else UnitState.RETAINED)
-            reports[name] = replace(report, receipt=_receipt(self._observed(name)))
+            reports[name] = replace(report, receipt=_receipt(self.observed_of(name)))
         return reports
 
     def inherited(self, owned: Set[str]) -> dict[str, UnitReport]:
@@ -177,10 +180,10 @@ class Deletions(Struct, frozen=True, dict=True):
     def _exit(self, name: str, decision: TeardownDecision) -> Exit | None:
         """Give an uncertain teardown precedence over a missing approval."""
         waits = decision.status is TeardownStatus.UNAPPROVED
-        return Exit.UNCERTAIN if waits and is_uncertain(self._observed(name)) else None
+        return Exit.UNCERTAIN if waits and is_uncertain(self.observed_of(name)) else None
 
     def _imported(self, name: str) -> UnitReport:
-        observed, document = self._observed(name), self.ledger.desired_of(name)
+        observed, document = self.observed_of(name), self.ledger.desired_of(name)
         otherwise, imported = _pending(document) if document else Result.REMOVED, name in self.ledger.takeover.imported
         report = imported_report(name, self.kind_of(name), observed, otherwise, imported=imported)
         if document is None and report.verdict is not Result.IMPORTED:
@@ -193,7 +196,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return self._newly_leaving(name, leaving)
         started = is_in_progress(document)
         verdict = UnitState.TEARING_DOWN if started else UnitState.PENDING_TEARDOWN
-        observed = self._observed(name)
+        observed = self.observed_of(name)
         uncertain = is_uncertain(observed) and decision.status is not TeardownStatus.HELD
         if decision.status in _STUCK:
             verdict = _STUCK[decision.status][1]
@@ -212,7 +215,7 @@ class Deletions(Struct, frozen=True, dict=True):
         torn_down = self.record.effects[name] is LeavingEffect.TEARDOWN
         effect = "it would be torn down" if torn_down else "its resources would be kept"
         why = f"left the ownership set ({leaving.why})" if leaving else "changed its kind"
-        observed = self._observed(name)
+        observed = self.observed_of(name)
         condition = observed.condition if observed else None
         verdict, detail = UnitState.PENDING_TEARDOWN, f"{why}; {effect}"
         if condition is not None and is_uncertain(observed):
@@ -230,7 +233,7 @@ class Deletions(Struct, frozen=True, dict=True):
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
         if self._decision(name).status is TeardownStatus.HELD:
-            return held_detail(self._held_document(name), self._observed(name)) or HELD_DETAIL
+            return held_detail(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
         return self._decision(name).reason
 
     def _held_document(self, name: str) -> DesiredUnit | None:
@@ -252,17 +255,18 @@ class Deletions(Struct, frozen=True, dict=True):
         known = ledger.desired_of(name) or self.settlement.before.get(name) or ledger.snapshot.desired.get(name)
         return known.unit.kind if known else ""
 
-    def _observed(self, name: str) -> ObservedUnit | None:
+    def observed_of(self, name: str) -> ObservedUnit | None:
+        """Return a unit's observed document, or its last one if the run removed it."""
         return self.ledger.observed_of(name) or self.before.get(name)
 
     def _condition(self, name: str) -> tuple[str | None, bool | None]:
-        observed = self._observed(name)
+        observed = self.observed_of(name)
         condition = observed.condition if observed else None
         return (condition.category, condition.retryable) if condition else (None, None)
 
     def run_of(self, name: str) -> str | None:
         """Return the ID of the unit's most recent run."""
-        observed = self._observed(name)
+        observed = self.observed_of(name)
         if observed is None:
             return None
         if observed.condition is not None:
@@ -326,7 +330,7 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
         return ""
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
     resumes = is_in_progress(document) and repair_of(observed) is None
-    overrides = used and are_tombstones(decision.others)
+    overrides = used and are_local(decision.others)
     options = [
         *([] if is_permitted(document) else ["--allow-teardown"]),
         *(["--allow-dependents"] if overrides else []),

@@ -5,23 +5,27 @@ from collections.abc import Iterable, Iterator, Sequence
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.model.results import Leaving
+from nyl.engine.model.results import Leaving, LeavingEffect
 from nyl.engine.rules.ancestry import WAITS_FOR_TIP, tip_warning
 from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.attempts import attempts_of, is_unproven
 from nyl.engine.rules.claims import is_owned_by
 from nyl.engine.rules.holds import effective_policy
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted, successor_of
 from nyl.engine.rules.reviewed_plan import OUTSIDE_PLAN
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus, how_to_keep
-from nyl.engine.run.dead_runs import look_alike_warning
-from nyl.engine.run.leaving import dependents_fix
+from nyl.engine.run.dependents import are_local, dependents_fix
+from nyl.engine.run.leaving import is_tombstone
 from nyl.engine.run.teardown_reports import Deletions
+from nyl.engine.run.twins import moved_warning
 from nyl.project.templating.units import approval_policy
+from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, ObservedUnit
 
 _WAITS = {
     TeardownStatus.UNPERMITTED: Code.TEARDOWN_PENDING,
+    TeardownStatus.UNREQUESTED: Code.TEARDOWN_PENDING,
     TeardownStatus.UNAPPROVED: Code.TEARDOWN_PENDING,
     TeardownStatus.BEHIND: Code.TEARDOWN_PENDING,
     TeardownStatus.WAITING: Code.TEARDOWN_WAITING,
@@ -44,11 +48,8 @@ def waiting_warnings(environment: str, deletions: Deletions, command: str = "") 
 
 
 def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
-    """Suggest `movedFrom` for each leaving unit that resembles a new one."""
-    for old in (entry.unit for entry in leaving if entry.unit in ledger.look_alikes):
-        new = ledger.look_alikes[old].unit
-        has_run = ledger.provenance_of(new.name) is not None
-        yield look_alike_warning(ledger.snapshot.environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
+    """Explain how to rename or move each leaving unit that resembles another one."""
+    return (moved_warning(ledger, entry.unit) for entry in leaving if entry.unit in ledger.look_alikes)
 
 
 def with_rename_fixes(
@@ -139,15 +140,24 @@ def _waiting_units(environment: str, deletions: Deletions, command: str) -> Iter
             yield _kind_change(environment, name, document)
         if decision.status in _WAITS and name not in ended:
             warning = _waits(environment, name, document, decision)
-            if command and decision.status is TeardownStatus.UNAPPROVED:
-                warning = replace(warning, fix=f"review this plan, then run `{command} {_approving(name, decision)}`")
-            yield warning
+            yield replace(warning, fix=_specific_fix(deletions, name, command) or warning.fix)
         if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
             yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
         elif failure:
             yield _not_started(environment, document, deletions.ledger.observed_of(name), failure.message)
+        if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
+            yield from _script_warnings(document, deletions.observed_of(name))
         if deletions.overrides_declaration(name):
             yield _still_declared(environment, document)
+
+
+def _specific_fix(deletions: Deletions, unit: str, command: str) -> str:
+    decision = deletions.record.decisions[unit]
+    if decision.status is TeardownStatus.HAS_DEPENDENTS:
+        return _consumers_fix(deletions, unit, decision.others)
+    if command and decision.status is TeardownStatus.UNAPPROVED:
+        return f"review this plan, then run `{command} {_approving(unit, decision)}`"
+    return ""
 
 
 def _kind_change(environment: str, unit: str, document: DesiredUnit) -> Diagnostic:
@@ -176,6 +186,7 @@ def _waits(environment: str, unit: str, document: DesiredUnit, decision: Teardow
         return tip_warning(environment, f"unit {unit} stays in {environment}: {decision.reason}", unit)
     message, fix = {
         TeardownStatus.UNPERMITTED: _unpermitted,
+        TeardownStatus.UNREQUESTED: _unrequested,
         TeardownStatus.UNAPPROVED: _unapproved,
         TeardownStatus.BEHIND: _behind,
         TeardownStatus.WAITING: _waiting,
@@ -187,12 +198,6 @@ def _waits(environment: str, unit: str, document: DesiredUnit, decision: Teardow
 
 def _unpermitted(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
     forget = f"let it go without a teardown with `nyl state forget -e {environment} --unit {unit}`"
-    if successor := successor_of(document):
-        return (
-            f"unit {unit} of {environment} is not torn down, even with --allow-teardown, because unit {successor} "
-            "appears to manage the same resources",
-            f"{forget}; if the two units are unrelated, run `nyl teardown -e {environment} --unit {unit}`",
-        )
     unapproved = f", and {decision.reason}" if decision.reason else ""
     options = "--allow-teardown" + (f" {_approving(unit, decision)}" if unapproved else "")
     tear_down = f"run `nyl reconcile -e {environment} {options}` to tear it down"
@@ -201,6 +206,70 @@ def _unpermitted(environment: str, unit: str, document: DesiredUnit, decision: T
     else:
         why, fix = "left the ownership set", f"{tear_down}, restore it in source to keep it, or {forget}"
     return f"unit {unit} of {environment} {why}; its teardown waits for --allow-teardown{unapproved}", fix
+
+
+def _unrequested(environment: str, unit: str, document: DesiredUnit, _: TeardownDecision) -> tuple[str, str]:
+    target = f"-e {environment} --unit {unit}"
+    skipped = f"unit {unit} of {environment} is not torn down, even with --allow-teardown, because"
+    forget = f"let it go without a teardown with `nyl state forget {target}`"
+    tear_down = f"`nyl teardown {target}`"
+    if policy := approval_policy(document.resolved_spec):
+        tear_down = f"`nyl teardown {target} {approve_option(unit, policy)}`"
+    if successor := successor_of(document):
+        return (
+            f"{skipped} unit {successor} appears to manage the same resources",
+            f"{forget}; if the two units are unrelated, run {tear_down}",
+        )
+    return (
+        f"{skipped} its spec never succeeded, and may name resources that are not its own",
+        f"check what it would delete with `nyl plan --teardown {target}`; if the unit created that, run {tear_down}; "
+        f"otherwise {forget}",
+    )
+
+
+def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> Iterator[Diagnostic]:
+    """Warn if a script's teardown may delete more, or less, than the script created."""
+    environment, unit = document.unit.environment, document.unit.name
+    if is_unproven(document, observed) and is_permitted(document):
+        yield Diagnostic(
+            Code.TEARDOWN_UNPROVEN,
+            f"the spec of unit {unit} of {environment} never succeeded, so its teardown may delete resources that the "
+            "unit did not create",
+            "check that the resources which its `teardown` step names were its own",
+            Severity.WARNING,
+            environment,
+            unit,
+        )
+    attempts = attempts_of(document, observed)
+    if attempts.other_teardown:
+        yield Diagnostic(
+            Code.TEARDOWN_INCOMPLETE,
+            f"unit {unit} of {environment} is torn down with its spec from commit {document.source_commit[:12]}, but "
+            "an attempt with another `teardown`, `values` or `env` may have left resources behind",
+            f"check for the resources of its attempts up to commit {attempts.source_commit[:12]}, and delete them "
+            "manually",
+            Severity.WARNING,
+            environment,
+            unit,
+        )
+
+
+def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[str]) -> str:
+    """Return the fix for a teardown that a declared or decommissioned unit of its environment stops, or ""."""
+    if not are_local(users):
+        return ""
+    environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
+    override = f"pass --allow-dependents to tear {unit} down anyway"
+    for user in users:
+        if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
+            return f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; or {override}"
+        document = deletions.ledger.desired_of(user)
+        if document is not None and not is_tombstone(document):
+            return (
+                f"deploy {user} without {unit} first (`nyl status -e {environment}` shows what it waits for), and the "
+                f"same `nyl reconcile -e {environment} --allow-teardown` tears {unit} down; or {override}"
+            )
+    return ""
 
 
 def _approving(unit: str, decision: TeardownDecision) -> str:

@@ -1,11 +1,10 @@
 """A run's lifecycle work: apply the ownership set, then tear down, retain or release units, consumers first."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
@@ -13,6 +12,7 @@ from nyl.engine.prepare.checkouts import RecordedUnit
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.attempts import is_unproven, may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
@@ -23,7 +23,6 @@ from nyl.engine.rules.lifecycle import (
     is_partly_removed,
     mark_in_progress,
     mark_retained,
-    never_ran,
     without_teardown_condition,
 )
 from nyl.engine.rules.reviewed_plan import AllowedChange, ReviewDecision, allowed_change
@@ -36,33 +35,35 @@ from nyl.engine.rules.teardown import (
     TeardownStatus,
     block_for_dependents,
     decide_teardown,
+    protected_producers,
     queued_deletions,
-    with_teardown_request,
 )
 from nyl.engine.run.agenda import Ended, RunFacts, RunOutcome, Started, Unblocked
 from nyl.engine.run.claims import ClaimGuard, FindClaims
+from nyl.engine.run.dependents import ForeignDependents, LeavingGraph, Needs, current_needs, teardown_order
 from nyl.engine.run.leaving import (
-    ForeignDependents,
-    LeavingGraph,
     Settlement,
     TeardownRecord,
-    citing_tombstones,
+    as_recorded,
     is_outside,
     is_tombstone,
-    recorded_needs,
+    keeps_resources,
+    may_be_recreated,
+    order_of,
     remaining_resources,
     settle_units,
     teardown_checkpoint,
-    teardown_order,
     undo_settlement,
     unstarted_checkpoint,
+    with_request,
+    with_source_fix,
 )
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy, TeardownOrder
-from nyl.units.outcomes import Failed, FailureCategory, Removed, TeardownOutcome
+from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
 if TYPE_CHECKING:
     from nyl.engine.run.executions import ReadRecorded
@@ -95,6 +96,8 @@ class LifecycleWork(Struct):
     review: Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision] | None = None
     """Limits deletions to those that were reviewed and are still wanted."""
     find_claims: FindClaims | None = None
+    declared_needs: Callable[[], Needs] = dict
+    """Returns the declared producers of the units that are current, which replace their recorded ones."""
 
     def settle(self, ledger: Ledger) -> None:
         """Update each recorded unit's lifecycle to match the ownership set."""
@@ -117,11 +120,7 @@ class LifecycleWork(Struct):
 
     def record_requests(self, ledger: Ledger, names: Iterable[str], intent: TeardownIntent) -> dict[str, DesiredUnit]:
         """Record a teardown request on recorded units, and return their documents."""
-        recorded, requested = ledger.recorded, {}
-        for name in sorted(names):
-            document = self.kinds.with_policy(recorded[name])
-            effect = self.kinds.leaving_effect(replace(document, deletion=None))
-            requested[name] = with_teardown_request(document, intent, effect)
+        requested = {name: with_request(ledger, name, intent, self.kinds) for name in sorted(names)}
         ledger.desired.update({name: each for name, each in requested.items() if each != ledger.desired_of(name)})
         return requested
 
@@ -159,6 +158,7 @@ class Teardowns(Struct):
     _read: dict[str, RecordedUnit | NylError] = {}
     _claimed: set[str] = field(default_factory=set)
     _graph: LeavingGraph = field(default_factory=lambda: LeavingGraph({}, set()))
+    _protects: Mapping[str, tuple[str, ...]] = {}
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
@@ -200,10 +200,12 @@ class Teardowns(Struct):
         outside, waiting = self._outside(), dict[str, frozenset[str]]()
         if not outside:
             return self.record.decisions
-        recorded = self.ledger.recorded
-        needs = recorded_needs(recorded, {name: observed for name in recorded if (observed := self._observed(name))})
+        self.ledger.settle_rest()  # a dead run may have started a unit that is blocked now
+        needs = current_needs(self.ledger, self.work.declared_needs(), outside)
+        order = teardown_order(needs)
         self._graph = LeavingGraph(needs, outside)
-        for name in teardown_order(needs):
+        self._protects = self._protected_producers(needs, order, outside)
+        for name in order:
             if name in outside and self._decide_unit(name, waiting):
                 self._graph.leaving.remove(name)
         return self.record.decisions
@@ -219,10 +221,11 @@ class Teardowns(Struct):
         recorded = self._read[name]
         assert isinstance(recorded, RecordedUnit)
         observed = self._observed(name)
-        receipt, order = self.ledger.facts_of(name), self._order(name, observed)
+        receipt = self.ledger.facts_of(name)
         decided, run = self.record.decisions[name], self.work.run
         assert run is not None
         document = self.record.documents[name]
+        order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
         subject = replace(recorded, is_partly_removed=is_partly_removed(document, observed))
         if not (decided.limit and decided.limit.covers_nothing):
             document = mark_in_progress(document)
@@ -239,13 +242,13 @@ class Teardowns(Struct):
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return a teardown's checkpoint, and drop the documents of a removed unit."""
         name = ended.unit
-        before = self.ledger.results.get(name)
+        before, observed = self.ledger.results.get(name), self._observed(name)
         document, outcome = self.record.documents[name], ended.outcome
         if isinstance(outcome, Failed) and not (outcome.started or is_in_progress(document)):
             self.ledger.desired[name] = document
-            checkpoint = unstarted_checkpoint(document, self._observed(name))
+            checkpoint = unstarted_checkpoint(document, observed)
         else:
-            checkpoint = teardown_checkpoint(self.work.facts, self._as_recorded(ended), self._observed(name))
+            checkpoint = teardown_checkpoint(self.work.facts, as_recorded(ended, document, observed), observed)
             self.record.documents[name] = ended.started.document
         if isinstance(ended.outcome, Removed):
             self.record.note_end(name, checkpoint)
@@ -257,19 +260,6 @@ class Teardowns(Struct):
 
     def renew(self, names: Iterable[str]) -> None:
         """Do nothing, because `ready` always decides again."""
-
-    def _as_recorded(self, ended: Ended) -> Ended:
-        """Keep a failed plan from looking like a failed apply, after which no policy would check the teardown.
-
-        This applies without a policy too, because one may be added before the next run.
-        """
-        outcome, name = ended.outcome, ended.unit
-        if not isinstance(outcome, Failed) or outcome.started or outcome.category is not FailureCategory.EXECUTION:
-            return ended
-        is_untouched = not is_partly_removed(self.record.documents[name], self._observed(name))
-        if is_untouched and ended.started.unit.supports_policies:
-            return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
-        return ended
 
     def _decide_unit(self, name: str, waiting: dict[str, frozenset[str]]) -> bool:
         """Decide on a leaving unit, and return whether that completes its deletion."""
@@ -313,9 +303,18 @@ class Teardowns(Struct):
 
     def _effect(self, name: str, document: DesiredUnit) -> LeavingEffect:
         """Return the effect of a deletion. The teardown of a unit that never ran would destroy another's resources."""
-        effect = self.work.kinds.leaving_effect(document)
-        unused = effect is LeavingEffect.TEARDOWN and never_ran(document, self._observed(name))
-        return LeavingEffect.RELEASE if unused else effect
+        if self._never_ran(name, document):
+            return LeavingEffect.RELEASE
+        return self.work.kinds.leaving_effect(document)
+
+    def _never_ran(self, name: str, document: DesiredUnit) -> bool:
+        return not (is_in_progress(document) or may_exist(document, self._observed(name)))
+
+    def _protected_producers(self, needs: Needs, order: Sequence[str], outside: Set[str]) -> dict[str, tuple[str, ...]]:
+        recorded, stored = self.ledger.recorded, self.ledger.snapshot.desired
+        torn_down = {name for name in outside if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
+        keeping = {name for name in outside - torn_down if keeps_resources(recorded[name], stored.get(name))}
+        return protected_producers(needs, reversed(order), keeping, torn_down)
 
     def _facts(
         self, name: str, document: DesiredUnit, consumers: frozenset[str], waiting: Mapping[str, frozenset[str]]
@@ -332,6 +331,8 @@ class Teardowns(Struct):
             replanned=self.ledger.replanned.get(name),
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
+            unproven=is_unproven(document, self._observed(name)),
+            protects=self._protects.get(name, ()),
         )
         if facts.held or effect is not LeavingEffect.TEARDOWN:
             return facts
@@ -368,19 +369,19 @@ class Teardowns(Struct):
         return observed is not None and observed.teardown is not None
 
     def _settle(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> bool:
-        """Retain or release a unit if so decided, and return whether its deletion is complete."""
+        """Retain or release a unit if so decided, and return whether its producers need not wait for it."""
         if decision.status is TeardownStatus.RETAIN:
             self.record.retained[name] = remaining_resources(document, self._observed(name))
             self.ledger.desired[name] = mark_retained(document)
             return True
         if decision.status is TeardownStatus.RELEASE:
-            if never_ran(document, self._observed(name)):
+            if self._never_ran(name, document):
                 self.record.unused.add(name)
             else:
                 self.record.released[name] = remaining_resources(document, self._observed(name))
             self.ledger.remove(name)
             return True
-        return False
+        return decision.status is TeardownStatus.HAS_PRODUCERS
 
     def _preload(self, names: Sequence[str]) -> None:
         """Fetch the files and states that teardowns need, so that no fetch delays a result later."""
@@ -406,7 +407,7 @@ class Teardowns(Struct):
             self._claimed.add(name)
             unit = self._claim_error(unit.document) or unit
         if isinstance(unit, NylError):
-            self.record.errors[name] = self._with_source_fix(name, unit)
+            self.record.errors[name] = with_source_fix(self.record.documents[name].unit, unit)
             self.record.decisions[name] = TeardownDecision(TeardownStatus.BROKEN, unit.diagnostic.message)
             return False
         return self._check_dependents(name)
@@ -416,24 +417,17 @@ class Teardowns(Struct):
         request = claims and claims.request(document, Work.TEARDOWN, self.ledger, self.work.facts.source_commit)
         return request.error if request else None
 
-    def _with_source_fix(self, name: str, error: NylError) -> NylError:
-        diagnostic, environment = error.diagnostic, self.work.facts.environment
-        if diagnostic.code is not Code.SOURCE_MISSING:
-            return error
-        fix = (
-            f"run `nyl teardown -e {environment} --unit {name} --source <revision>` to tear the unit down with another "
-            "revision's files, or make the commit available again"
-        )
-        return NylError(diagnostic.code, diagnostic.message, fix, environment=environment, unit=name)
-
     def _check_dependents(self, name: str) -> bool:
         """Return whether the unit has no remaining dependents or they are overridden, and record the decision."""
         document = self.record.documents[name]
         if is_in_progress(document):
             return True
-        consumers = map(self.ledger.desired_of, self._graph.consumers[name])
-        tombstones = [consumer.unit.name for consumer in consumers if consumer and is_tombstone(consumer)]
-        users = (*citing_tombstones(document.unit, self.ledger, tombstones), *self.work.foreign(name))
+        remaining = map(self.ledger.desired_of, sorted(self._graph.consumers[name] - self._graph.leaving))
+        consumers = [consumer for consumer in remaining if consumer and consumer.unit.uid]
+        if may_be_recreated(document, self.work.owned):
+            # Its declared consumers wait for the new incarnation, so waiting for them would deadlock.
+            consumers = [each for each in consumers if is_tombstone(each) or each.unit.name in self._protects]
+        users = (*(consumer.unit.name for consumer in consumers), *self.work.foreign(name))
         if not users:
             return True
         if self.work.permissions.allow_dependents:
@@ -442,18 +436,6 @@ class Teardowns(Struct):
             return True
         self.record.decisions[name] = block_for_dependents(self.record.decisions[name], document, users)
         return False
-
-    def _is_confirmed(self, name: str) -> bool:
-        deletion = self.record.documents[name].deletion
-        return deletion is not None and deletion.requested is not None and deletion.requested.confirm_removed
-
-    def _order(self, name: str, observed: ObservedUnit | None) -> TeardownOrder:
-        wait = observed.teardown if observed else None
-        return TeardownOrder(
-            wait.progress if wait else None,
-            confirm_removed=self._is_confirmed(name),
-            allow_incomplete=self.work.permissions.allow_incomplete,
-        )
 
 
 def lifecycle_work(

@@ -137,7 +137,7 @@ def status_verdict(
     is_new = receipt is None and (observed is None or observed.condition is None)
     recorded = ledger.desired_of(unit.name)
     expected = resolution.key or (recorded.execution_key if recorded else None)  # no key: blocked, or not evaluated
-    current = receipt is not None and receipt.execution_key == expected
+    current = receipt is not None and receipt.execution_key == expected and not ledger.has_attempt(unit.name)
     reason = "" if state is UnitState.READY and is_new else resolution.decision.reason
     condition = observed.condition if observed and state is UnitState.FAILED else None
     if condition and condition.retryable:

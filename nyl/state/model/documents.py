@@ -166,6 +166,33 @@ class InputRecord(Document, frozen=True):
     extra: Data = {}
 
 
+class Producer(Document, frozen=True):
+    """A unit that another one uses. Only a reference records its `uid`."""
+
+    unit: str
+    environment: str | None = None
+    uid: str | None = None
+    extra: Data = {}
+
+
+class Attempts(Document, frozen=True):
+    """The executions since a unit's receipt, which `receipt_run` and `receipt_key` identify. A newer one voids them."""
+
+    started: bool = False
+    """Whether one of them may have had effects."""
+    receipt_run: str = ""
+    receipt_key: str = ""
+    source_commit: str = ""
+    """The commit of the last one that started."""
+    producers: tuple[Producer, ...] = ()
+    """The producers of the last success and of every execution that started."""
+    other_teardown: bool = False
+    """Whether they differ from the last success, or from each other, in the inputs of their teardown."""
+    succeeded: "DesiredUnit | None" = None
+    """The document last recorded while the unit was current, if they replaced it."""
+    extra: Data = {}
+
+
 class DesiredUnit(Document, frozen=True):
     """A unit's desired state: desired/units/<unit>.yaml.
 
@@ -194,6 +221,10 @@ class DesiredUnit(Document, frozen=True):
     """The incarnation's earlier names, oldest first."""
     previous_commit: str | None = None
     """For a forward-only unit, the source commit of the receipt that it had when this execution started."""
+    attempts: Attempts | None = None
+    """Read it with `engine.rules.attempts`, which ignores a void one and also understands earlier releases."""
+    twin: str | None = None
+    """For a leaving script, the unit or `environment/unit` that appears to have the same resources."""
 
 
 class AbandonedTeardown(Document, frozen=True):
@@ -255,6 +286,8 @@ class Condition(Document, frozen=True):
     retryable: bool = False
     work: Work = Work.EXECUTION
     extra: Data = {}
+    unstarted: bool = False
+    """Whether this execution failed before its first effect."""
 
 
 class TeardownWait(Document, frozen=True):

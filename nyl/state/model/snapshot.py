@@ -15,6 +15,7 @@ from nyl.project.units import moved_from
 from nyl.state.model.attestations import Attestations, receipts_digest
 from nyl.state.model.coordination import Checkpoint, Lease, RunRecord
 from nyl.state.model.documents import (
+    Attempts,
     Data,
     DesiredUnit,
     EnvironmentRecord,
@@ -22,6 +23,7 @@ from nyl.state.model.documents import (
     Observation,
     ObservationType,
     ObservedUnit,
+    Producer,
     Provenance,
     Settled,
     StateRecord,
@@ -30,6 +32,7 @@ from nyl.state.model.documents import (
 from nyl.state.model.promotions import PromotionRecord
 
 _T = TypeVar("_T")
+_Cited = TypeVar("_Cited", Provenance, Producer)
 
 RENAMED = "renamed"
 """The state.yaml event that records an environment's previous name."""
@@ -250,7 +253,13 @@ class Renaming(Struct, frozen=True):
             spec=self._spec(document.spec, unit),
             resolved_spec=self._spec(document.resolved_spec, unit),
             provenance=self._provenance(document.provenance, unit),
+            attempts=self._attempts(document.attempts, unit) if document.attempts else None,
         )
+
+    def _attempts(self, attempts: Attempts, consumer: UnitIdentity) -> Attempts:
+        producers = tuple(self._readdressed(producer, consumer) for producer in attempts.producers)
+        succeeded = self._desired(attempts.succeeded) if attempts.succeeded else None
+        return replace(attempts, producers=producers, succeeded=succeeded)
 
     def _observed(self, document: ObservedUnit) -> ObservedUnit:
         unit, receipt = self._identity(document.unit), document.receipt
@@ -259,11 +268,11 @@ class Renaming(Struct, frozen=True):
         return replace(document, unit=unit, receipt=receipt)
 
     def _provenance(self, provenance: Mapping[str, Provenance], consumer: UnitIdentity) -> dict[str, Provenance]:
-        rewritten = {}
-        for pointer, producer in provenance.items():
-            unit, environment = self._producer(producer.unit, producer.environment, consumer)
-            rewritten[pointer] = replace(producer, unit=unit, environment=environment)
-        return rewritten
+        return {pointer: self._readdressed(producer, consumer) for pointer, producer in provenance.items()}
+
+    def _readdressed(self, producer: _Cited, consumer: UnitIdentity) -> _Cited:
+        unit, environment = self._producer(producer.unit, producer.environment, consumer)
+        return replace(producer, unit=unit, environment=environment)
 
     def _spec(self, spec: Data, consumer: UnitIdentity) -> Data:
         if not spec.get("dependsOn"):

@@ -254,11 +254,12 @@ def _read_lease(values: Plain) -> None:
 _RULES: dict[type, _Rules] = {
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),
     model.Deletion: _Rules(defaults={"teardown": NODEFAULT}),
+    model.Attempts: _Rules(always=("started",)),
     model.Provenance: _Rules("environment unit uid executionKey observedCommit run"),
     model.SourceRecord: _Rules("repository commit path"),
     model.DesiredUnit: _Rules(
         "unit lifecycle sourceCommit sourceRevision spec resolvedSpec provenance executionKey inputs readiness claims "
-        "formerNames previousCommit",
+        "formerNames previousCommit twin attempts",
         defaults={"executionKey": ""},
         always=("claims",),
         read=_read_desired,

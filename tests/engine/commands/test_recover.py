@@ -7,7 +7,7 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recover import accept, retry
-from nyl.engine.rules.takeover import evidence_of
+from nyl.engine.rules.evidence import evidence_of
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Condition, LifecycleState, TeardownWait, Work
 from nyl.state.model.snapshot import StateSnapshot

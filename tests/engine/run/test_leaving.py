@@ -6,14 +6,12 @@ from nyl.core.structs import replace
 from nyl.engine.model.references import dependents_of
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.run.dependents import recorded_needs, teardown_order, waits_for
 from nyl.engine.run.leaving import (
     find_leaving,
     leaving_warning,
-    recorded_needs,
     settle_units,
-    teardown_order,
     undo_settlement,
-    waits_for,
 )
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import Deletion, DeletionIntent, DeletionReason, DesiredUnit, LifecycleState

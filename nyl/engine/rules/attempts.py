@@ -1,0 +1,187 @@
+"""Determine what may exist of a unit: its last success, and every attempt that has started since.
+
+Neither the newest declaration nor the receipt describes that after a failure. Each start record therefore carries it in
+`attempts`, which survives a killed run and `nyl recover --retry`. A newer receipt voids it.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from nyl.core.structs import replace
+from nyl.project.units import SCRIPT_KIND
+from nyl.state.model.documents import Attempts, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
+from nyl.state.model.snapshot import former_names
+from nyl.units.outcomes import FailureCategory
+
+TEARDOWN_INPUTS = ("teardown", "values", "env")
+"""The fields that determine which resources a script's teardown deletes."""
+
+_SAFEGUARDS = ("deletionPolicy", "approval")
+
+
+def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
+    """Return the attempts since a unit's receipt.
+
+    Earlier releases recorded none, so a condition or a missing receipt counts as an attempt that started.
+    """
+    receipt = observed.receipt if observed else None
+    attempts = _stored(document, receipt)
+    if attempts is None:
+        is_new = receipt is None and not _only_refused(document, observed)
+        attempts = _following(receipt, started=is_new and document.unit.uid is not None)
+    if not attempts.started and observed is not None and _shows_attempt(document, observed):
+        return replace(attempts, started=True)
+    return attempts
+
+
+def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> bool:
+    """Return whether an attempt has started since the unit's receipt, which is then no longer current."""
+    return document is not None and attempts_of(document, observed).started
+
+
+def may_exist(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit may have resources, because it succeeded, started or was repaired."""
+    if observed is not None and (observed.receipt or observed.repair):
+        return True
+    return has_attempt(document, observed)
+
+
+def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit | None:
+    """Return the document last recorded while the unit was current, or None if there is none or it was not kept."""
+    if observed is None or observed.receipt is None:
+        return None
+    if succeeded := attempts_of(document, observed).succeeded:
+        return succeeded
+    return replace(document, attempts=None) if document.execution_key == observed.receipt.execution_key else None
+
+
+def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether a script's recorded spec never succeeded. It may name resources that are someone else's."""
+    return document.unit.kind == SCRIPT_KIND and last_success(document, observed) is None
+
+
+def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[Producer, ...]:
+    """Return the producers that a unit's resources may use: those of its last success and of every later attempt."""
+    if not may_exist(document, observed):
+        return ()
+    producers = [*attempts_of(document, observed).producers, *_declared_producers(document)]
+    if observed is not None and observed.receipt is not None and last_success(document, observed) is None:
+        cited = observed.receipt.provenance.values()
+        producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in cited]
+    return tuple(dict.fromkeys(producers))
+
+
+def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
+    """Return the document of an execution that is about to start, with what may exist of `previous`."""
+    attempts = _following(observed.receipt if observed else None, started=True)
+    producers = tuple(_declared_producers(document))
+    if previous is not None and may_exist(previous, observed):
+        differs = any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
+        attempts = replace(
+            attempts,
+            succeeded=last_success(previous, observed),
+            other_teardown=differs or attempts_of(previous, observed).other_teardown,
+        )
+        producers = (*producers_of(previous, observed), *producers)
+    attempts = replace(attempts, source_commit=document.source_commit, producers=tuple(dict.fromkeys(producers)))
+    return replace(document, attempts=attempts)
+
+
+def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
+    """Return the document that replaces the start record of an execution which failed before its first effect.
+
+    `previous` and `observed` are the documents from before the execution. A new unit keeps its uid, but no claim.
+    """
+    if previous is None or not may_exist(previous, observed):
+        return replace(started, attempts=Attempts(), claims=None if started.claims is None else {})
+    return with_known_attempts(_restored(previous, started), observed)
+
+
+def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Record an attempt that only the unit's condition shows, before that condition is cleared or replaced."""
+    if observed is None or observed.condition is None:
+        return document
+    attempts = attempts_of(document, observed)
+    if not attempts.started and observed.receipt is not None:
+        return document
+    return replace(document, attempts=attempts)
+
+
+def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Drop the attempts that precede the unit's receipt."""
+    if document.attempts is None or _stored(document, observed.receipt if observed else None):
+        return document
+    return replace(document, attempts=None)
+
+
+def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUnit:
+    """Return a unit's document as if no attempt had followed its receipt."""
+    restored = _restored(last_success(document, observed) or document, document)
+    return replace(restored, attempts=None)
+
+
+def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Return the document that a unit is torn down with.
+
+    A script deletes whatever its spec names, so it uses its last success. Other kinds track their resources.
+    """
+    attempts = attempts_of(document, observed)
+    if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
+        return document
+    return replace(_restored(attempts.succeeded, document), attempts=replace(attempts, succeeded=None))
+
+
+def _restored(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
+    """Return an earlier spec and its inputs, with the newest identity, lifecycle, deletion policy and approval."""
+    return replace(
+        earlier,
+        unit=newest.unit,
+        lifecycle=newest.lifecycle,
+        deletion=newest.deletion,
+        hold=newest.hold,
+        twin=newest.twin,
+        former_names=former_names(newest),
+        spec=_with_safeguards(earlier.spec, newest.spec),
+        resolved_spec=_with_safeguards(earlier.resolved_spec, newest.resolved_spec),
+    )
+
+
+def _with_safeguards(spec: Data, newest: Data) -> dict[str, Any]:
+    kept = {name: value for name, value in spec.items() if name not in _SAFEGUARDS}
+    return kept | {name: newest[name] for name in _SAFEGUARDS if name in newest}
+
+
+def _following(receipt: Receipt | None, *, started: bool) -> Attempts:
+    return Attempts(started, receipt.run, receipt.execution_key) if receipt else Attempts(started)
+
+
+def _stored(document: DesiredUnit, receipt: Receipt | None) -> Attempts | None:
+    """Return the stored attempts if they follow this receipt. Those of a removed incarnation follow none."""
+    attempts = document.attempts
+    if attempts is None or document.unit.uid is None:
+        return None
+    latest = (receipt.run, receipt.execution_key) if receipt else ("", "")
+    return attempts if (attempts.receipt_run, attempts.receipt_key) == latest else None
+
+
+def _shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bool:
+    if observed.receipt is not None and observed.receipt.abandoned_teardown is not None:
+        return True
+    condition = observed.condition
+    if condition is None or condition.work is not Work.EXECUTION:
+        return False
+    return not (condition.unstarted or _only_refused(document, observed))
+
+
+def _only_refused(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether an earlier release refused every claim of a new unit. One that passed would still be recorded."""
+    if observed is None or observed.condition is None or observed.receipt or observed.claims:
+        return False
+    return observed.condition.category == FailureCategory.OWNERSHIP and document.claims == {}
+
+
+def _declared_producers(document: DesiredUnit) -> Iterator[Producer]:
+    for origin in document.provenance.values():
+        yield Producer(origin.unit, origin.environment, origin.uid)
+    for entry in document.spec.get("dependsOn", ()):
+        yield Producer(entry) if isinstance(entry, str) else Producer(entry["unit"], entry.get("environment"))

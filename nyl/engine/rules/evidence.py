@@ -1,0 +1,86 @@
+"""List the late checkpoints that `nyl recover --accept` may adopt, and find the evidence refs that are obsolete.
+
+See "Late checkpoints and evidence refs" in the Recovery reference.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.engine.rules.takeover import is_success, runs_needed
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Work
+from nyl.state.model.snapshot import RunRef, StateSnapshot
+
+
+class EvidenceCheckpoint(Struct, frozen=True):
+    """A checkpoint on an evidence ref. `refusal` explains why it cannot be adopted, or is empty."""
+
+    run: str
+    checkpoint: Checkpoint
+    refusal: str
+
+    @property
+    def adoptable(self) -> bool:
+        """Whether it can become the unit's receipt."""
+        return not self.refusal
+
+    def described(self) -> dict[str, Any]:
+        """Return the fields shown in reports."""
+        observed = self.checkpoint.observed
+        receipt, condition = observed.receipt, observed.condition
+        success = receipt if condition is None else None
+        finished = success.finished_at if success else condition.since if condition else None
+        return {
+            "run": self.run,
+            "executionKey": success.execution_key if success else condition.execution_key if condition else None,
+            "uid": observed.unit.uid,
+            "result": _result(self.checkpoint),
+            "finishedAt": finished.iso() if finished else None,
+            "adoptable": self.adoptable,
+            "why": self.refusal or "its execution key and uid match the unit's desired document",
+        }
+
+
+def obsolete_evidence(
+    evidence: Mapping[str, RunRef], before: Mapping[str, ObservedUnit], changes: Mapping[str, ObservedUnit | None]
+) -> frozenset[str]:
+    """Return the evidence refs that are obsolete after `changes`, in which None marks a deleted document."""
+    return frozenset(evidence) - runs_needed(evidence, {**before, **changes})
+
+
+def evidence_of(unit: str, snapshot: StateSnapshot) -> tuple[EvidenceCheckpoint, ...]:
+    """Return a unit's checkpoints on the evidence refs, newest run first."""
+    document = snapshot.desired.get(unit)
+    return tuple(
+        EvidenceCheckpoint(run, ref.checkpoints[unit], _refusal(ref.checkpoints[unit], document))
+        for run, ref in sorted(snapshot.evidence.items(), reverse=True)
+        if unit in ref.checkpoints
+    )
+
+
+def _result(checkpoint: Checkpoint) -> str:
+    if checkpoint.removed:
+        return "removed"
+    if checkpoint.is_unstarted_teardown:
+        return "pending-teardown"
+    condition = checkpoint.observed.condition
+    if condition is not None:
+        return str(condition.state)
+    return "executed" if checkpoint.work is Work.EXECUTION else "tearing-down"
+
+
+def _refusal(checkpoint: Checkpoint, document: DesiredUnit | None) -> str:
+    receipt = checkpoint.observed.receipt
+    if not is_success(checkpoint) or receipt is None:
+        return "it is not a receipt"
+    if document is None:
+        return "the unit has no desired document"
+    if document.lifecycle is LifecycleState.HELD:
+        return "the unit is held"
+    if checkpoint.observed.unit.uid != document.unit.uid:
+        return f"its uid does not match the unit's desired document ({document.unit.uid})"
+    if receipt.execution_key != document.execution_key:
+        return f"its execution key does not match the unit's desired document ({document.execution_key})"
+    return ""

@@ -1,0 +1,196 @@
+"""Find the units that may use a leaving unit, in its own environment and in others.
+
+Consumers leave before their producers, and a consumer that remains stops the teardown. See "Order" and "Retained
+tombstones" in the Deletion and holds reference.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence, Set
+from functools import cached_property
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.engine.model.references import cycle_of, dependents_of
+from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.rules.attempts import producers_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.project.resources import Environment
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.state.model.snapshot import StateSnapshot, environment_names, former_names
+
+Needs = Mapping[str, frozenset[str]]
+"""Unit -> the units of its environment that it depends on."""
+
+_UNREADABLE = "possibly "
+
+
+class LeavingGraph:
+    """Tracks which leaving units wait for which while their deletions complete."""
+
+    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
+        self.leaving = set(leaving)
+        self.consumers = dependents_of(needs)
+        self._cyclic_needs = needs if cycle_of(needs) else {}
+        self._awaited: dict[str, set[str]] = {}
+        self._waiters: dict[str, set[str]] = {}
+
+    def wait(self, unit: str) -> frozenset[str]:
+        """Record and return the leaving units that `unit` waits for."""
+        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
+        self._awaited[unit] = set(consumers)
+        for consumer in consumers:
+            self._waiters.setdefault(consumer, set()).add(unit)
+        return consumers
+
+    def complete(self, unit: str, *, removed: bool) -> list[str]:
+        """Record that a unit was removed or retained, and return the units that waited only for it."""
+        self.leaving.discard(unit)
+        if removed:
+            self.consumers[unit] = set()
+        waiters = sorted(self._waiters.pop(unit, ()))
+        for waiter in waiters:
+            self._awaited[waiter].discard(unit)
+        return [waiter for waiter in waiters if not self._awaited[waiter]]
+
+
+class ForeignDependents(Struct, dict=True):
+    """Reads each other environment of the project once, without its lease, when the first teardown starts."""
+
+    states: States
+    environment: str
+    environments: Mapping[str, Environment]
+    is_preview: bool = False
+    """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
+
+    def __call__(self, unit: str) -> tuple[str, ...]:
+        """Return the unit's dependents as `environment/unit`.
+
+        An environment with unreadable state counts as a possible dependent; an uninitialized one does not.
+        """
+        found: list[str] = []
+        others = dict(self._read)
+        own = others.pop(self.environment, None)
+        producer = own[1] if isinstance(own, tuple) else None
+        for name, state in others.items():
+            if isinstance(state, NylError):
+                reason = state.diagnostic.message.rstrip(".")
+                found.append(f"{_UNREADABLE}{name}, whose state could not be read: {reason}")
+            else:
+                found += [f"{name}/{user}" for user in _references_to(state[1], self.environment, unit, producer)]
+        return tuple(found)
+
+    @cached_property
+    def _read(self) -> Mapping[str, ReadState | NylError]:
+        if self.environments.keys() <= {self.environment}:
+            return {}
+        if not self.is_preview:
+            self.states.invalidate()
+        return self.states.read_all(self.environments[name] for name in sorted(self.environments))
+
+
+def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
+    """Return the recorded units that each unit may use, through references or `dependsOn`."""
+    needs = {}
+    for name, document in desired.items():
+        own = (None, document.unit.environment)
+        used = {each.unit for each in producers_of(document, observed.get(name)) if each.environment in own}
+        needs[name] = frozenset(need for need in used if need in desired and need != name)
+    return needs
+
+
+def ledger_needs(ledger: Ledger) -> Needs:
+    """Return `recorded_needs` for a run's latest documents."""
+    recorded = ledger.recorded
+    return recorded_needs(recorded, {name: observed for name in recorded if (observed := ledger.observed_of(name))})
+
+
+def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str]) -> Needs:
+    """Return `ledger_needs`, in which the `declared` producers of a remaining unit replace its recorded ones."""
+    needs = dict(ledger_needs(ledger))
+    for name in (declared.keys() & needs.keys()) - leaving:
+        needs[name] = frozenset(need for need in declared[name] if need in needs)
+    return needs
+
+
+def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leaving: Set[str]) -> frozenset[str]:
+    """Return the leaving units that depend on `unit`, directly or through remaining units.
+
+    `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
+    wait for each other.
+    """
+    found, seen, pending = set[str](), {unit}, [unit]
+    while pending:
+        users = consumers.get(pending.pop(), frozenset[str]()) - seen
+        seen |= users
+        found |= users & leaving
+        pending += users - leaving
+    return frozenset(found - _reachable(unit, needs)) if found else frozenset()
+
+
+def teardown_order(needs: Needs) -> tuple[str, ...]:
+    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
+    consumers = dependents_of(needs)
+    remaining, order = set(needs), list[str]()
+    candidates = set(needs)
+    while remaining:
+        free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]
+        order += free
+        remaining.difference_update(free)
+        candidates = {need for name in free for need in needs[name]}
+        for name in free:
+            for need in needs[name]:
+                consumers[need].remove(name)
+    return tuple(order)
+
+
+def are_local(users: Iterable[str]) -> bool:
+    """Return whether all dependents of a unit are in its own environment."""
+    return not any("/" in user or user.startswith(_UNREADABLE) for user in users)
+
+
+def dependents_fix(environment: str, unit: str, users: Sequence[str]) -> str:
+    """Return the fix for a teardown that tombstones or other environments block."""
+    if are_local(users):
+        return (
+            f"if {users[0]} no longer needs {unit}, forget it first with `nyl state forget -e {environment} --unit "
+            f"{users[0]}`; or pass --allow-dependents to tear {unit} down anyway"
+        )
+    if any(user.startswith(_UNREADABLE) for user in users):
+        return "restore access to the state that could not be read, then run this command again"
+    options = " ".join(sorted({f"-e {user.partition('/')[0]}" for user in users if "/" in user}))
+    return (
+        f"remove the references to {environment}/{unit}, or the units that have them, and apply that first with "
+        f"`nyl reconcile {options}` (add --allow-teardown for removed units); then run this command again"
+    )
+
+
+def _reachable(unit: str, needs: Needs) -> set[str]:
+    found: set[str] = set()
+    pending = [unit]
+    while pending:
+        for need in needs.get(pending.pop(), ()):
+            if need not in found:
+                found.add(need)
+                pending.append(need)
+    return found
+
+
+def _references_to(
+    state: StateSnapshot, environment: str, unit: str, producer: StateSnapshot | None = None
+) -> tuple[str, ...]:
+    """Return the units of another environment's state that may use a unit of `environment`.
+
+    With `producer`, the state of `environment`, references recorded before a rename or move also count.
+    """
+    recorded = producer.desired.get(unit) if producer else None
+    uid = recorded.unit.uid if recorded else None
+    # A former name that the producer's environment uses again refers to that other unit.
+    old = set(former_names(recorded)) - producer.desired.keys() if producer and recorded else set()
+    environments = environment_names(producer.record) if producer else {environment}
+    addresses = {(name, origin) for name in (unit, *old) for origin in environments}
+    found = set()
+    for name, document in state.desired.items():
+        for used in producers_of(document, state.observed.get(name)):
+            if (used.unit, used.environment) in addresses or (uid is not None and used.uid == uid):
+                found.add(name)
+    return tuple(sorted(found))
