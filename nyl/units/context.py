@@ -194,7 +194,7 @@ class UnitContext:
             return None
         planned = plan()
         if isinstance(planned, Failed):
-            return planned
+            return replace(planned, started=False)
         if self.check_plan is not None:
             return self.check_plan(planned, text)
         return None if planned.digest == self.approved_digest else AwaitingApproval(planned.digest)

@@ -59,7 +59,7 @@ def execute(driver: Driver, unit: ResolvedUnit, context: UnitContext) -> Outcome
     their declaration fail the unit (category `outputs`).
     """
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED)
+        return Failed(FailureCategory.START, True, _CANCELLED, started=False)
 
     def call() -> Outcome:
         return validate_execution(driver, unit, context, driver.execute(unit, context))

@@ -217,7 +217,7 @@ class CommandDriver:
         step, idempotent = _teardown_step(unit.spec)
         unapproved = check_approved_plan(context, lambda: plan_removal(step, unit, context, receipt))
         if unapproved is not None:
-            return replace(unapproved, started=False) if isinstance(unapproved, Failed) else unapproved
+            return unapproved
         result, _ = run_step(step, unit, context, receipt)
         failure = step_failure(step[0], result, unit.timeout, idempotent)
         return Removed() if failure is None else _with_output(failure, result)

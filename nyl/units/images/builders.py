@@ -142,8 +142,9 @@ class Buildah:
                 FailureCategory.START,
                 True,
                 "buildah was not found on PATH; install it, or set `spec.builder.tool: buildx`",
+                started=False,
             )
-        failure = _builder_failure("buildah --version", version, job.unit)
+        failure = _builder_failure("buildah --version", version, job.unit, started=False)
         if failure is not None:
             return failure
         try:
@@ -160,7 +161,7 @@ class Buildah:
         _run(job, "build", *buildah_options(job, platform, file), "--tag", name, str(job.staged.context))
         image = read_digest(file)
         if image is None or not is_digest(image):
-            raise _BuildError(Failed(FailureCategory.OUTPUTS, True, "buildah build wrote no image id"))
+            raise _BuildError(Failed(FailureCategory.OUTPUTS, True, "buildah build wrote no image id", started=False))
         return image
 
     def _existing_digest(self, job: ImageBuildJob, built: list[str]) -> str | None:
@@ -220,7 +221,7 @@ class Buildx:
     def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
         """Build an image and push it under the job's tag."""
         version = job.context.run([*_BUILDX, "version"], capture_stdout=True)
-        failure = _builder_failure("docker buildx version", version, job.unit)
+        failure = _builder_failure("docker buildx version", version, job.unit, started=False)
         if isinstance(failure, Uncertain):
             return failure
         if version.exit_code != 0:
@@ -229,6 +230,7 @@ class Buildx:
                 FailureCategory.START,
                 True,
                 f"docker {problem}; install Docker with the buildx plugin, or set `spec.builder.tool: buildah`",
+                started=False,
             )
         versions = {"buildx": _parse_buildx_version(version.stdout)}
         _warn_if_cache_is_ignored(job)
@@ -315,14 +317,20 @@ def _stage_dockerfile(file: Path, spec: ImageSpec, directory: Path) -> Path:
     return staged
 
 
-def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit) -> Failed | Uncertain | None:
-    """Return the outcome of an unsuccessful builder command, or None. Building and pushing is always retryable."""
+def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
+    """Return the outcome of an unsuccessful builder command, or None. Building and pushing is always retryable.
+
+    `started` is whether the image may have been pushed once the command has run.
+    """
     reason = interruption_reason(what, result, unit.timeout)
     if reason is not None:
-        return Uncertain(reason) if result.start_error is None else Failed(FailureCategory.START, True, reason)
+        if result.start_error is not None:
+            return Failed(FailureCategory.START, True, reason, started=False)
+        return Uncertain(reason)
     if result.exit_code != 0:
         detail = f": {result.last_line}" if result.last_line else ""
-        return Failed(FailureCategory.EXECUTION, True, f"{what} exited with code {result.exit_code}{detail}")
+        message = f"{what} exited with code {result.exit_code}{detail}"
+        return Failed(FailureCategory.EXECUTION, True, message, started=started)
     return None
 
 
@@ -340,7 +348,7 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
         raise
     removed = job.context.run([_BUILDAH, "rmi", *names], capture_stdout=True)
     if removed.signal is not None and not (removed.cancelled or removed.timed_out):
-        failure = _builder_failure("buildah rmi", removed, job.unit)
+        failure = _builder_failure("buildah rmi", removed, job.unit, started=True)
         if failure is not None:
             raise _BuildError(failure)
     if removed.exit_code != 0 and not removed.cancelled:
@@ -357,10 +365,10 @@ def _parse_buildah_version(output: bytes) -> str:
 
 
 def _run(job: ImageBuildJob, *words: str) -> None:
-    command = " ".join([_BUILDAH, *(words[:2] if words[0] == "manifest" else words[:1])])
+    subcommand = words[:2] if words[0] == "manifest" else words[:1]
     # Recent versions of buildah read this variable, and reject it in combination with --timestamp.
     result = job.context.run([_BUILDAH, *words], variables={EPOCH_VARIABLE: ""}, cwd=job.context.temporary)
-    failure = _builder_failure(command, result, job.unit)
+    failure = _builder_failure(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
     if failure is not None:
         raise _BuildError(failure)
 
@@ -418,7 +426,8 @@ def _build(job: ImageBuildJob) -> Failed | Uncertain | None:
     reason = next((line for line in reversed(result.last_lines) if line.startswith("ERROR: ")), result.last_line)
     if _NEEDS_BUILDER.search(reason):
         reason = f"{reason.rstrip('.')}; {_CREATE_BUILDER}"
-    return _builder_failure("docker buildx build", replace(result, last_line=reason), job.unit)
+    # One command builds and pushes, and its exit code does not show which of the two failed.
+    return _builder_failure("docker buildx build", replace(result, last_line=reason), job.unit, started=True)
 
 
 def _metadata_file(job: ImageBuildJob) -> Path:

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from nyl.core.clock import format_duration
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.ignoring import IgnoreFileInvalid
 from nyl.units.images.builders import Buildah, Builder, Buildx, ImageBuildJob, PushedImage, StagingFailed, stage
@@ -49,6 +50,17 @@ class _Access(Struct, frozen=True):
     login_file: Path | None
 
 
+class _StoredImages(Struct, frozen=True):
+    """The unit's images in the registry before an execution."""
+
+    existing: ImageManifest | None
+    """The image with the execution key's tag."""
+    previous: ImageManifest | None
+    """The receipt's image."""
+    intact: tuple[ImageManifest, ...]
+    """Those of the two that have all their platforms."""
+
+
 class _TagConflict(Exception):
     """A tag points to another image and may not be moved."""
 
@@ -60,19 +72,23 @@ class _Interrupted(Exception):
 def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Reuse or build an image, and tag it. Fail before building if the registry is unavailable."""
     spec = image_spec(unit.spec)
+    started = False
     try:
         with _open_registry(spec, context) as access:
-            return _publish(unit, spec, context, access)
+            stored = _stored_images(context, access.registry)
+            started = True
+            return _publish(unit, spec, context, access, stored)
     except _TagConflict as error:
         return Failed(FailureCategory.EXECUTION, False, str(error))
     except _Interrupted as error:
         return Uncertain(str(error))
     except (CredentialsUnfit, RegistryError) as error:
-        return _registry_failure(error)
+        return replace(_registry_failure(error), started=started)
     except InvalidEpoch as error:
-        return Failed(FailureCategory.START, True, str(error))
+        return Failed(FailureCategory.START, True, str(error), started=False)
     except (StagingFailed, IgnoreFileInvalid, NylError, OSError) as error:
-        return Failed(FailureCategory.START, True, f"the build context could not be prepared: {error}")
+        started &= isinstance(error, OSError)  # the others occur only before the build
+        return Failed(FailureCategory.START, True, f"the build context could not be prepared: {error}", started=started)
 
 
 def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
@@ -114,13 +130,20 @@ def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bo
     return TagAction.SET if named is None or named in own or move else TagAction.REFUSE
 
 
-def _publish(unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, access: _Access) -> Outcome:
-    registry, tag = access.registry, key_tag(context.execution_key)
-    existing = registry.manifest(tag)
-    recorded = _receipt_digests(context.receipt)[:1]
+def _stored_images(context: ExecutionContext, registry: Registry) -> _StoredImages:
+    existing = registry.manifest(key_tag(context.execution_key))
+    recorded = _receipt_digests(context.receipt)
     previous = registry.manifest(recorded[0]) if recorded else None
-    intact = [image for image in (existing, previous) if image and _is_complete(image, registry)]
-    is_forced = _is_forced(context.receipt, tag, has_image=previous in intact)
+    intact = tuple(image for image in (existing, previous) if image and _is_complete(image, registry))
+    return _StoredImages(existing, previous, intact)
+
+
+def _publish(
+    unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, access: _Access, stored: _StoredImages
+) -> Outcome:
+    registry, tag = access.registry, key_tag(context.execution_key)
+    existing, intact = stored.existing, stored.intact
+    is_forced = _is_forced(context.receipt, tag, has_image=stored.previous in intact)
     if existing and existing in intact and not is_forced and _matches_platform(existing, spec, registry):
         pushed: PushedImage | Failed | Uncertain = PushedImage(existing.digest, {})
     else:
@@ -137,7 +160,7 @@ def _publish(unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, acc
             _protect_previous(image, registry, context)
     if existing and existing != manifest:
         _move_key_tag(tag, manifest, registry, context)
-    own_digests = {*recorded, *((existing.digest,) if existing else ())}
+    own_digests = {*_receipt_digests(context.receipt)[:1], *((existing.digest,) if existing else ())}
     with context.stopping() as stop:
         for extra_tag in spec.tags:
             _set_tag(extra_tag, manifest, own_digests, unit, registry, stop)
@@ -266,9 +289,10 @@ def _diagnose(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncer
     try:
         registry.check_push()
     except RegistryDenied as error:
-        return Failed(FailureCategory.CREDENTIALS, True, f"{failure.message}; the registry denied push access: {error}")
+        message = f"{failure.message}; the registry denied push access: {error}"
+        return replace(failure, category=FailureCategory.CREDENTIALS, message=message)
     except RegistryError as error:
-        return Failed(FailureCategory.EXECUTION, True, f"{failure.message}; {error}")
+        return replace(failure, message=f"{failure.message}; {error}")
     return failure
 
 

@@ -60,8 +60,9 @@ class _Change(Struct, frozen=True):
 
 
 def execute(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
-    """Publish a unit's tree."""
-    return _run(unit, context, lambda publication: publication.published())
+    """Publish a unit's tree. Failures have no effect; a push that may have succeeded yields Uncertain."""
+    outcome = _run(unit, context, lambda publication: publication.published())
+    return replace(outcome, started=False) if isinstance(outcome, Failed) else outcome
 
 
 def plan(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:

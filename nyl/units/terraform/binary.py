@@ -70,7 +70,7 @@ class TerraformError(Exception):
         self._failed = Failed(category, retryable, why, detail)
         self._interrupted = interrupted
         self.started = True
-        """False if an apply failed before it changed any resource."""
+        """False if the operation failed before it changed any resource."""
 
     def set_detail(self, detail: str) -> None:
         """Replace the tool's error output."""
@@ -79,7 +79,7 @@ class TerraformError(Exception):
     @property
     def without_effect(self) -> Failed:
         """The outcome of a read-only operation."""
-        return self._failed
+        return replace(self._failed, started=False)
 
     @property
     def with_effect(self) -> Failed | Uncertain:

@@ -111,10 +111,17 @@ class TerraformDriver:
     @confirms
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
         """Create a plan, check the approval, apply the plan and read the outputs."""
+        started = False
         try:
             with open_workdir(self.program, unit, context, mask_variables) as workdir:
-                return _apply(workdir)
+                plan = _confirmed_plan(workdir)
+                if not isinstance(plan, _Plan):
+                    return plan
+                version = plan.declarations().version
+                started = True
+                return _apply(plan, version)
         except TerraformError as error:
+            error.started &= started
             return error.with_effect
 
     @confirms
@@ -130,12 +137,12 @@ class TerraformDriver:
                 if plan.partial:
                     raise _partial_error("the teardown would leave resources behind", plan)
                 if stopped := plan.confirm():
-                    return replace(stopped, started=False) if isinstance(stopped, Failed) else stopped
+                    return stopped
                 started = True
                 apply_plan(workdir, plan.saved, version)
                 return Removed()
         except TerraformError as error:
-            return error.with_effect if started else replace(error.without_effect, started=False)
+            return error.with_effect if started else error.without_effect
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
         """Report drift if a plan has changes. The state is not locked, so read-only credentials are enough."""
@@ -245,7 +252,8 @@ class _Plan:
         return self.shown.module
 
 
-def _apply(workdir: Workdir) -> Outcome:
+def _confirmed_plan(workdir: Workdir) -> _Plan | Failed | AwaitingApproval:
+    """Return the plan to apply, or the outcome that stops it. This changes no resource: a new workspace is empty."""
     if not workdir.workspace_exists:  # a stopped unit must not create the workspace
         claim_state(workdir)
         trial = cache(lambda: _Plan(workdir, make_plan(workdir)))
@@ -253,16 +261,16 @@ def _apply(workdir: Workdir) -> Outcome:
             return stopped
     selected = with_workspace(workdir)
     plan = _Plan(selected, make_plan(selected, state=StateUse.CLAIM if workdir.workspace_exists else None))
-    if stopped := plan.confirm():
-        return stopped
-    version = plan.declarations().version
-    applied = apply_and_claim(selected, plan.saved, version)
+    return plan.confirm() or plan
+
+
+def _apply(plan: _Plan, version: str) -> Succeeded:
+    workdir = plan.workdir
+    applied = apply_and_claim(workdir, plan.saved, version)
     if plan.partial:
         raise _partial_error("only part of the module was applied", plan)
-    warnings = tuple(selected.context.readable(text.encode(errors="backslashreplace")) for text in applied.warnings)
-    return Succeeded(
-        _outputs(selected, applied.outputs), versions={selected.binary.program: version}, warnings=warnings
-    )
+    warnings = tuple(workdir.context.readable(text.encode(errors="backslashreplace")) for text in applied.warnings)
+    return Succeeded(_outputs(workdir, applied.outputs), versions={workdir.binary.program: version}, warnings=warnings)
 
 
 def _partial_error(problem: str, plan: _Plan) -> TerraformError:

@@ -246,3 +246,9 @@ def test_a_cancelled_run_plans_nothing(bench: Bench) -> None:
     outcome = plan(bench, "touch planned")
     assert isinstance(outcome, Failed)
     assert not (bench.checkout / "planned").exists()
+
+
+def test_a_failed_plan_step_has_not_started_the_command(bench: Bench) -> None:
+    outcome = execute(bench, planned("+1\n").digest, plan="exit 1")
+    assert isinstance(outcome, Failed)
+    assert not outcome.started

@@ -88,6 +88,7 @@ def test_a_dockerfile_that_does_not_parse_fails_with_buildahs_message(image: Ima
     failed = image.failed()
     assert (failed.category, failed.retryable) == (FailureCategory.EXECUTION, True)
     assert "NONSENSE" in failed.message
+    assert not failed.started
 
 
 @pytest.mark.parametrize(
@@ -103,6 +104,7 @@ def test_files_without_digests_are_a_failure(image: ImageBench, built: str, push
     with_buildah(image, built=built, pushed=pushed)
     failed = image.failed()
     assert (failed.category, failed.retryable, failed.message) == (FailureCategory.OUTPUTS, True, reported)
+    assert failed.started is (built == BUILT)
 
 
 def test_leftovers_in_the_storage_are_reported(image: ImageBench, registry: ImageRegistry) -> None:

@@ -118,7 +118,8 @@ def test_a_github_cache_without_the_runners_variables_is_reported(
 @pytest.mark.parametrize("text", ["", "not json", "[]", "{}", '{"containerimage.digest": "latest"}'])
 def test_a_metadata_file_without_a_digest_is_a_failure(image: ImageBench, text: str) -> None:
     with_stub(image, f'printf %s {shlex.quote(text)} > "$metadata"' if text else ":")
-    assert image.failed(**BUILDX).category is FailureCategory.OUTPUTS
+    failed = image.failed(**BUILDX)
+    assert (failed.category, failed.started) == (FailureCategory.OUTPUTS, True)
 
 
 def test_docker_without_buildx_is_reported(image: ImageBench) -> None:
@@ -126,6 +127,7 @@ def test_docker_without_buildx_is_reported(image: ImageBench) -> None:
     failed = image.failed(**BUILDX)
     assert (failed.category, failed.retryable) == (FailureCategory.START, True)
     assert "has no buildx" in failed.message
+    assert not failed.started
 
 
 @pytest.mark.parametrize(("builder", "program"), [({}, "docker"), ({"tool": "buildah"}, "buildah")])

@@ -162,6 +162,13 @@ def test_an_index_that_cannot_be_used_or_is_missing_stops_the_publication(
     assert publisher.world.head() == head
 
 
+def test_a_failed_publication_has_not_started(publisher: Publisher) -> None:
+    publisher.world.by_hand({f"prod/{INDEX}": "no JSON"})
+    outcome = publisher.execute()
+    assert isinstance(outcome, Failed)
+    assert not outcome.started
+
+
 # Races
 
 

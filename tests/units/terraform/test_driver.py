@@ -8,6 +8,7 @@ from nyl.core.canonical import is_digest
 from nyl.units.driver import RecoveryPolicy
 from nyl.units.outcomes import (
     AwaitingApproval,
+    Failed,
     Planned,
     Removed,
     Succeeded,
@@ -16,7 +17,7 @@ from nyl.units.outcomes import (
 )
 from nyl.units.terraform.driver import TerraformDriver
 from tests.units.building import eventually
-from tests.units.terraform.modules import LOCAL, SIZED, Module, waits
+from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module, waits
 
 
 def test_a_unit_is_planned_applied_verified_changed_and_torn_down(either: Module) -> None:
@@ -116,3 +117,20 @@ def test_a_tainted_resource_is_replaced(module: Module) -> None:
     module.state.write_text(json.dumps(state))
     assert "is tainted, so must be replaced" in module.planned().text
     assert module.verify(module.driver, module.unit) == Verified(True, "replace terraform_data.box, update output size")
+
+
+def test_only_a_failure_during_or_after_the_apply_has_started(either: Module) -> None:
+    def has_started(text: str) -> bool:
+        either.write(LOCAL + SIZED + text)
+        outcome = either.apply(size=3)
+        assert isinstance(outcome, Failed)
+        return outcome.started
+
+    assert not has_started('module "absent" { source = "./absent" }')
+    assert not has_started('output "size" { value = var.undeclared }')
+    either.declare(typo="integer")
+    assert not has_started(SHOWN)
+    assert not either.state.exists()
+    either.declare(size="string")
+    assert has_started(SHOWN)
+    assert has_started(SHOWN + 'resource "terraform_data" "b" {\n provisioner "local-exec" { command = "false" }\n}')
