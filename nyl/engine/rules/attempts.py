@@ -74,7 +74,7 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with what may exist of `previous`."""
     attempts = _following(observed.receipt if observed else None, started=True)
-    producers = tuple(_declared_producers(document))
+    producers = document.attempts.producers if document.attempts else tuple(_declared_producers(document))
     if previous is not None and may_exist(previous, observed):
         differs = any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
         attempts = replace(

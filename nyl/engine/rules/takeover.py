@@ -15,7 +15,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import without_start
+from nyl.engine.rules.attempts import start_record, without_start, without_void_attempts
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.lifecycle import is_permitted, mark_pending
@@ -220,6 +220,9 @@ class Takeover(Struct, dict=True):
             created = document is not None and (desired is None or desired.unit.uid is None)
             return ImportedDocuments(document) if created else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
+            # Its attempts may follow another dead run's receipt, which the uncertain unit does not keep.
+            if document and document.attempts and without_void_attempts(document, recorded).attempts is None:
+                document = start_record(document, desired, recorded)
             return ImportedDocuments(document, self._uncertain(entry, decision.reason, recorded))
         return ImportedDocuments(document, entry.checkpoint)
 

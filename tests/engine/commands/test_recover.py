@@ -7,6 +7,7 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recover import accept, retry
+from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.evidence import evidence_of
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Condition, LifecycleState, TeardownWait, Work
@@ -49,8 +50,14 @@ def known(
 def test_a_retry_clears_the_condition_and_keeps_the_last_receipt(condition: Condition) -> None:
     change = retry(known(condition), "db", "checked")
     assert change.transition.observed == {"db": observed(receipt=receipt(OTHER_KEY))}
-    assert change.transition.desired == {}
     assert change.transition.summary["units"] == {"db": {"result": "retry", "reason": "checked"}}
+
+
+def test_a_retry_writes_the_desired_document_only_if_an_earlier_release_recorded_no_attempt() -> None:
+    failure = observed(receipt=receipt(), condition=failed())
+    legacy = retry(snapshot((desired(), failure)), "db", "checked").transition
+    assert has_attempt(legacy.desired["db"], legacy.observed["db"])
+    assert retry(snapshot((legacy.desired["db"], failure)), "db", "checked").transition.desired == {}
 
 
 def test_a_retry_of_a_unit_without_a_receipt_leaves_nothing_observed() -> None:
@@ -66,7 +73,8 @@ def test_a_retried_teardown_resumes_where_it_stopped() -> None:
 
 def test_a_held_unit_stays_held_when_its_condition_is_cleared() -> None:
     change = retry(known(uncertain(), held=True), "db", "checked")
-    assert (change.transition.desired, change.transition.observed["db"]) == ({}, observed(receipt=receipt(OTHER_KEY)))
+    assert change.transition.desired["db"].hold is not None
+    assert change.transition.observed["db"] == observed(receipt=receipt(OTHER_KEY))
 
 
 @pytest.mark.parametrize(

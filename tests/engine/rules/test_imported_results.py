@@ -78,7 +78,7 @@ def entry(left: Checkpoint | None = None, ending: DeadRunCause = DeadRunCause.BR
         pytest.param(
             BROKE_FOR_NOW,
             OTHER_KEY,
-            ImportDecision(ImportOutcome.DROPPED, superseded=True),
+            ImportDecision(ImportOutcome.FAILED, superseded=True),
             id="a failure to be retried, for another key",
         ),
         pytest.param(VANISHED, KEY, ImportDecision(ImportOutcome.UNCERTAIN), id="an uncertain outcome"),

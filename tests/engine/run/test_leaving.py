@@ -16,7 +16,7 @@ from nyl.engine.run.leaving import (
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import Deletion, DeletionIntent, DeletionReason, DesiredUnit, LifecycleState
 from nyl.units.driver import Driver
-from tests.engine.builders import COMMAND, Estate, desired, observed, provenance, receipt
+from tests.engine.builders import COMMAND, OTHER_KEY, Estate, desired, observed, provenance, receipt
 
 # Page Deletion and holds, Order: consumers go first, producers follow once nothing uses them.
 
@@ -28,7 +28,9 @@ def needs(**each: str) -> Mapping[str, frozenset[str]]:
 def test_a_unit_depends_on_what_it_reads_on_what_its_receipt_was_made_from_and_on_what_it_names() -> None:
     spec = {"command": ["./web.sh"], "dependsOn": ["queue", {"unit": "far", "environment": "prod"}]}
     web = desired("web", spec=spec, provenance={"/values/a": provenance("db")})
-    made = receipt(provenance={"/values/b": provenance("cache"), "/values/c": provenance("far", environment="prod")})
+    made = receipt(
+        OTHER_KEY, provenance={"/values/b": provenance("cache"), "/values/c": provenance("far", environment="prod")}
+    )
     documents = {name: desired(name) for name in ("db", "cache", "queue", "far")} | {"web": web}
     found = recorded_needs(documents, {"web": observed("web", made)})
     assert found["web"] == {"db", "cache", "queue"}

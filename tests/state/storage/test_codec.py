@@ -177,8 +177,8 @@ def assert_same_fields(hint: Any, schema: Any, definitions: Any) -> None:
         del fields["observed"], fields["artifacts"]
     assert properties.keys() == fields.keys() - {"extra", "nylVersion"}, hint
     assert _layout(hint)[0].keys() == {*hint.__struct_encode_fields__} - {"extra", *RELOCATED.get(hint, ())}
-    for key, child in properties.items():
-        assert_same_fields(fields[key], child, definitions)
+    for key in properties.keys() - {"succeeded"}:  # it repeats the enclosing document
+        assert_same_fields(fields[key], properties[key], definitions)
 
 
 @pytest.mark.parametrize("kind", codec.KINDS)

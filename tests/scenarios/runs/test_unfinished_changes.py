@@ -1,0 +1,192 @@
+"""What runs after a failure, and what is torn down. A resource is a file that contains its version."""
+
+import pytest
+
+from tests.support.faults.crashes import die_in
+from tests.support.worlds.declarations import command, from_unit
+
+CLOUD = '"${HOME%/*}"/cloud'
+TEARDOWN = ("teardown", "-e", "dev", "--all", "--reason", "Unused")
+
+
+def declare(world, name, resource=None, *, version=1, fails=False, uses=(), environment="dev", **spec):
+    """Declare a script that writes a resource, and then fails if asked to."""
+    path = f"{CLOUD}/{resource or name}"
+    script = (
+        f"mkdir -p {CLOUD}; echo {version} > {path}; echo {name} >> {CLOUD}/../ran.log; {'false' if fails else 'true'}"
+    )
+    script += f"""; echo '{{"id": "{resource or name}"}}' > "$NYL_OUTPUTS\""""
+    arguments = [from_unit(producer, "id") for producer in uses]
+    spec = {"teardown": f"rm {path}", "outputs": {"id": {"type": "string"}}} | spec
+    text = command(name, ["sh", "-ec", script, *arguments], {"in": environment}, **spec)
+    return world.write(f"units/{name}.yaml", text)
+
+
+def remove(world, *names):
+    for name in names:
+        world.remove(f"units/{name}.yaml")
+    return world
+
+
+def revert(world):
+    world.git("revert", "--no-commit", "HEAD")
+    world.forget().commit("Revert")
+
+
+def cloud(world):
+    return {path.name: int(path.read_text()) for path in (world.tmp / "cloud").iterdir()}
+
+
+def recover(world, unit, option, **options):
+    return world.nyl("recover", "-e", "dev", "--unit", unit, option, "--reason", "Checked", **options)
+
+
+def deploy(world, *arguments, exits=0):
+    world.commit()
+    return world.reconcile("--allow-teardown", *arguments, exits=exits)
+
+
+@pytest.fixture
+def shop(world):
+    """A deployed `app` that uses `db`."""
+    world.environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
+    declare(declare(world, "db"), "app", uses=["db"]).initialise().reconcile()
+    return world.forget()
+
+
+@pytest.mark.parametrize("killed", [False, True])
+def test_a_failure_before_the_first_effect_needs_no_recovery_and_no_run_after_a_revert(shop, killed):
+    declare(
+        declare(shop, "db", version=2, plan="true", env={"passthrough": ["TOKEN"]}),
+        "new",
+        env={"passthrough": ["TOKEN"]},
+    )
+    shop.commit()
+    if killed:
+        die_in(shop, "before push of results", "reconcile", "-e", "dev")
+    else:
+        shop.reconcile(exits=3)
+    revert(shop)
+    assert shop.reconcile().verdicts() == {"app": "current", "db": "current", "new": "removed"}
+    assert (shop.ran(), "condition" in shop.stored("observed/units/db.yaml")) == ([], False)
+
+
+def test_a_failure_before_the_first_effect_erases_no_earlier_attempt(shop):
+    deploy(declare(shop, "db", version=2, fails=True, idempotent=True), exits=3)
+    deploy(declare(shop, "db", version=3, env={"passthrough": ["TOKEN"]}), exits=3)
+    deploy(declare(shop, "db"))
+    assert cloud(shop) == {"app": 1, "db": 1}
+
+
+def test_a_retry_after_a_revert_runs_the_old_version_again(shop):
+    deploy(declare(shop, "db", version=2, fails=True), exits=3)
+    revert(shop)
+    shop.reconcile(exits=3)
+    recover(shop, "db", "--retry")
+    shop.nyl("status", "-e", "dev", exits=2)
+    shop.reconcile()
+    assert (shop.ran(), cloud(shop)["db"]) == (["db"], 1)
+    assert "attempts" not in shop.stored("desired/units/db.yaml", "desired")
+
+
+@pytest.mark.parametrize("retried", [False, True])
+def test_an_operator_can_discard_the_attempts_since_a_receipt(shop, retried):
+    before = shop.stored("desired/units/db.yaml", "desired")
+    deploy(declare(shop, "db", version=2, fails=True), exits=3)
+    if retried:
+        recover(shop, "db", "--retry")
+    recover(shop, "db", "--unchanged")
+    revert(shop)
+    shop.reconcile()
+    assert (shop.ran(), shop.stored("desired/units/db.yaml", "desired")) == ([], before)
+
+
+def test_attempts_can_only_be_discarded_after_a_success(shop):
+    deploy(declare(shop, "new", fails=True), exits=3)
+    assert "never succeeded" in recover(shop, "new", "--unchanged", exits=1).stderr
+    assert "no attempt" in recover(shop, "db", "--unchanged", exits=1).stderr
+
+
+@pytest.mark.parametrize("obstacle", [{"fails": True}, {"approval": "manual"}, {}], ids=["failed", "waiting", "held"])
+def test_a_producer_stays_until_its_consumer_has_switched(shop, obstacle):
+    if not obstacle:
+        shop.nyl("hold", "-e", "dev", "--unit", "app", "--reason", "Incident")
+    declare(declare(remove(shop, "db"), "db2"), "app", uses=["db2"], **obstacle)
+    report = deploy(shop, exits=(2, 3))
+    assert "NYL-TEARDOWN-HAS-DEPENDENTS" in report.codes
+    assert "db" in cloud(shop)
+    shop.reconcile("--allow-teardown", "--allow-dependents", exits=(2, 3))
+    assert "db" not in cloud(shop)
+
+
+def test_a_successful_switch_takes_one_run_and_its_plan_assumes_so(shop):
+    declare(declare(remove(shop, "db"), "db2"), "app", uses=["db2"]).commit()
+    assert "--allow-dependents" not in shop.plan().stdout
+    deploy(shop)
+    assert cloud(shop).keys() == {"app", "db2"}
+
+
+def test_a_failed_attempt_protects_its_producer_until_the_consumer_succeeds(shop):
+    deploy(declare(declare(shop, "cache"), "app", uses=["db", "cache"], fails=True), exits=3)
+    revert(shop)
+    assert shop.reconcile("--allow-teardown", exits=3).verdicts()["cache"] == "pending-teardown"
+    recover(shop, "app", "--retry")
+    assert shop.reconcile("--allow-teardown").verdicts()["cache"] == "removed"
+
+
+def test_removing_a_dependency_needs_no_execution(shop):
+    deploy(declare(declare(shop, "queue"), "worker", dependsOn=["queue"]))
+    deploy(declare(remove(shop.forget(), "queue"), "worker"))
+    assert (shop.ran(), "queue" in cloud(shop)) == ([], False)
+
+
+def test_tearing_down_everything_spares_the_producers_of_a_retained_unit_each_time(shop):
+    deploy(declare(declare(shop, "app", uses=["db"], deletionPolicy="Retain"), "cdn"))
+    for _ in range(2):
+        report = shop.report(*TEARDOWN, exits=2)
+        assert (report.verdicts()["app"], cloud(shop).keys()) == ("retained", {"app", "db"})
+    assert shop.report(*TEARDOWN, "--allow-dependents").verdicts()["app"] == "released"
+    assert cloud(shop).keys() == {"app"}
+
+
+def test_a_script_is_torn_down_with_its_last_success(shop):
+    deploy(declare(shop, "app", "billing", uses=["db"], fails=True), exits=3)
+    report = deploy(remove(shop, "app"))
+    assert cloud(shop).keys() == {"billing", "db"}
+    assert "NYL-TEARDOWN-INCOMPLETE" in report.codes
+
+
+def test_a_script_that_never_succeeded_is_torn_down_only_on_request(shop):
+    deploy(declare(shop, "new", fails=True), exits=3)
+    assert deploy(remove(shop, "new"), exits=2).verdicts()["new"] == "pending-teardown"
+    assert "NYL-TEARDOWN-UNPROVEN" in shop.report(*TEARDOWN).codes
+    assert cloud(shop) == {}
+
+
+def test_reverting_an_unannounced_rename_keeps_the_resource(shop):
+    deploy(declare(remove(shop, "app"), "web", "app", uses=["db"]), exits=2)
+    revert(shop)
+    report = shop.reconcile("--allow-teardown", exits=2)
+    assert (report.verdicts()["web"], "app" in cloud(shop)) == ("pending-teardown", True)
+    assert "NYL-UNIT-MOVED" in report.codes
+
+
+def test_removing_a_copy_that_succeeded_keeps_the_resource(shop):
+    deploy(declare(shop, "reports", "db"))
+    deploy(remove(shop, "reports"), exits=2)
+    assert "db" in cloud(shop)
+
+
+@pytest.mark.parametrize("first", ["nothing", "held", "decommission"])
+def test_moving_a_unit_to_another_environment_keeps_the_resource(shop, first):
+    deploy(declare(shop, "zone"))
+    if first == "held":
+        shop.nyl("hold", "-e", "dev", "--unit", "zone", "--reason", "Moving")
+    declare(shop.environment("core", unitSelector={"matchLabels": {"in": "core"}}), "zone", environment="core")
+    shop.initialise("core")
+    if first == "held":
+        shop.reconcile("-e", "core", "-e", "dev", exits=2)
+        shop.nyl("resume", "-e", "dev", "--unit", "zone")
+    report = shop.report(*TEARDOWN, exits=2) if first == "decommission" else deploy(shop, exits=2)
+    assert "nyl state move -e core --from-environment dev --unit zone" in report.stdout
+    assert "zone" in cloud(shop)
