@@ -10,11 +10,10 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support import tools
-from tests.support.environment import TOOLS
+from tests.support.environment import QUICK_PATH, TOOLS
 from tests.support.servers.kube_api import KubeApi, kube_api_server
 
-os.environ["PATH"] = os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
+os.environ["PATH"] = QUICK_PATH or os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
 
 _ANYWHERE = settings(deadline=None, database=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
@@ -31,9 +30,12 @@ _SLOW = (
 )
 """End-to-end tests that run nyl many times each."""
 
+_QUICK_PASSES = "nyl/quick-passes"
+"""The key in pytest's cache for the IDs of the tests that passed in the last quick run."""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--quick", action="store_true", help="skip tests that need a tool other than Python and Git")
+    parser.addoption("--remaining", action="store_true", help="deselect the tests that passed in the last quick run")
     parser.addoption("--repeat", type=int, default=1, metavar="N", help="run each test N times, to find races")
 
 
@@ -48,8 +50,21 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker("slow")
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    tools.enabled = not config.getoption("quick")
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    # A test asks for its tools while it runs, so only a run shows which tests the quick suite covers.
+    if config.getoption("remaining"):
+        passed = set(config.cache.get(_QUICK_PASSES, []))
+        config.hook.pytest_deselected(items=[item for item in items if item.nodeid in passed])
+        items[:] = [item for item in items if item.nodeid not in passed]
+
+
+def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter", config: pytest.Config) -> None:
+    # Each worker sees only its own share of the results.
+    if QUICK_PATH and not hasattr(config, "workerinput"):
+        config.cache.set(_QUICK_PASSES, [report.nodeid for report in terminalreporter.stats.get("passed", ())])
+
+
+def pytest_configure() -> None:
     # A shell makes background jobs ignore these signals, and child processes would inherit that.
     for number, handler in ((signal.SIGINT, signal.default_int_handler), (signal.SIGHUP, signal.SIG_DFL)):
         if signal.getsignal(number) is signal.SIG_IGN:

@@ -11,6 +11,7 @@ from nyl.git.config import Identity, comparable_url
 from nyl.git.process import Gateway
 from nyl.git.repository import Repository, own_place, remote_name
 from tests.git.building import Scene
+from tests.support.environment import SYSTEM_PATH
 from tests.support.faults.hostile import Decoy
 
 
@@ -74,7 +75,7 @@ def test_an_old_git_is_reported(scene: Scene, tmp_path: Path) -> None:
     (old / "git").write_text('#!/bin/sh\nfor each; do [ "$each" = rev-parse ] || echo "$each"; done\n')
     (old / "git").chmod(0o755)
     with pytest.raises(NylError, match="too old"):
-        scene.open(extra={"PATH": f"{old}:{os.defpath}"})
+        scene.open(extra={"PATH": f"{old}:{SYSTEM_PATH}"})
 
 
 def test_a_repository_of_another_owner_is_trusted_for_this_process_only(scene: Scene) -> None:

@@ -7,11 +7,11 @@ from nyl.git.objects import ObjectReader
 from nyl.git.repository import Repository
 from nyl.git.worktree.status import worktree_changes
 from nyl.project.files.trees import CommitTree, WorktreeTree
-from tests.support.environment import QUIET_GIT
+from tests.support.environment import QUIET_GIT, TOOL_PATH
 from tests.support.worlds import repositories
 
 ENVIRON = {
-    "PATH": "/usr/local/bin:/usr/bin:/bin",
+    "PATH": TOOL_PATH,
     "HOME": "/nonexistent",
     "GIT_CONFIG_GLOBAL": str(QUIET_GIT),
     "GIT_CONFIG_NOSYSTEM": "1",

@@ -9,6 +9,7 @@ import pytest
 
 from nyl.engine.model import results
 from nyl.engine.prepare import validation as project_checks
+from tests.support.environment import SYSTEM_PATH
 from tests.support.faults.hostile import HostileGit, contents
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.world import World
@@ -128,7 +129,7 @@ def test_a_push_without_nyl_is_not_left_unchecked(hooked: World) -> None:
     hook = hooked.root / ".git" / "hooks" / "pre-push"
     hook.write_text(hook.read_text().replace("python=/", "python=/nowhere/"))
     hooked.commit(push=False)
-    alone = {"PATH": "/usr/bin:/bin"}
+    alone = {"PATH": SYSTEM_PATH}
     went, message = push(hooked, "HEAD:main", environ=alone)
     assert (went, "not found on PATH" in message, "--no-verify" in message) == (False, True, True)
     assert push(hooked, "--no-verify", "HEAD:main", environ=alone)[0]
@@ -296,7 +297,7 @@ def test_a_hook_in_the_working_tree_has_no_local_path_and_finds_nyl(hooked: Worl
     with_paths = (hooked.root / ".git" / "hooks" / "pre-push").read_text()
     hooked.git("config", "core.hooksPath", ".githooks")
     hooked.nyl("hooks", "install")
-    hook, alone = hooked.root / ".githooks" / "pre-push", {"PATH": "/usr/bin:/bin"}
+    hook, alone = hooked.root / ".githooks" / "pre-push", {"PATH": SYSTEM_PATH}
     portable = hook.read_text()
     assert "\npython=''\npackage=''\n" in portable
     hook.write_text(with_paths)

@@ -39,7 +39,7 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.snapshot import Transition
 from nyl.state.store import StateParts, StateStore
-from tests.support.environment import QUIET_GIT
+from tests.support.environment import QUIET_GIT, TOOL_PATH
 from tests.support.worlds.repositories import kept, new_bare_repository, new_repository
 
 SOURCE = "8400718ac2236aa6b71cd5a9c43d4ddd94545257"
@@ -133,7 +133,7 @@ class World:
         self.folder = folder
         self.object_format = object_format
         self.environ = {
-            "PATH": "/usr/local/bin:/usr/bin:/bin",
+            "PATH": TOOL_PATH,
             "HOME": str(folder),
             "GIT_CONFIG_GLOBAL": str(QUIET_GIT),
             "GIT_CONFIG_NOSYSTEM": "1",
@@ -206,7 +206,7 @@ PERSON = {
 
 
 def git(directory: Path, *arguments: str, stdin: bytes = b"", env: dict[str, str] | None = None) -> str:
-    environment = {"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": "/nonexistent", "LC_ALL": "C", **(env or {})}
+    environment = {"PATH": TOOL_PATH, "HOME": "/nonexistent", "LC_ALL": "C", **(env or {})}
     command = ["git", *arguments]
     done = subprocess.run(command, cwd=directory, input=stdin, capture_output=True, check=False, env=environment)
     if done.returncode:

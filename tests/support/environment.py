@@ -8,17 +8,27 @@ from pathlib import Path
 TOOLS = Path(__file__).parents[2] / ".tools"
 """Where `scripts/tools` installs the pinned tools."""
 
+QUICK_PATH = os.environ.get("NYL_TEST_QUICK_PATH")
+"""In the quick suite, the directory in which `scripts/test` links Python, Git and the basic utilities."""
+
+SYSTEM_PATH = QUICK_PATH or os.defpath
+"""A PATH with Git and the basic utilities. Use it instead of `/usr/bin`, which may contain optional tools."""
+
 _MIRRORED = TOOLS / "terraformrc"
-TERRAFORM_CONFIGURATION = _MIRRORED if _MIRRORED.exists() else Path(__file__).with_name("offline.tfrc")
+_USES_MIRROR = _MIRRORED.exists() and not QUICK_PATH
+TERRAFORM_CONFIGURATION = _MIRRORED if _USES_MIRROR else Path(__file__).with_name("offline.tfrc")
 """The CLI configuration for terraform and tofu. Providers come from the local mirror, never from a registry."""
 
 _UNPINNED = [
     shutil.which(each) for each in ("terraform", "tofu", "helm", "kubectl") if not (TOOLS / "bin" / each).exists()
 ]
-TOOL_PATH = os.pathsep.join(
+TOOL_PATH = QUICK_PATH or os.pathsep.join(
     [str(TOOLS / "bin"), *(str(Path(each).parent) for each in _UNPINNED if each), "/usr/local/bin", "/usr/bin", "/bin"]
 )
-"""A PATH with the pinned tools, the user's copies of those that are not installed, and the system directories."""
+"""A PATH with the pinned tools, the user's copies of those that are not installed, and the system directories.
+
+In the quick suite, it has no tools.
+"""
 
 QUIET_GIT = Path(__file__).with_name("quiet.gitconfig")
 """A Git configuration without an identity, which only disables background work."""

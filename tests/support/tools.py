@@ -1,6 +1,6 @@
 """The real tools that tests run: the pinned ones from `scripts/tools`, or else those on PATH.
 
-A test whose tool is missing is skipped. With CI=true it fails.
+A test whose tool is missing is skipped. With CI=true it fails. The quick suite skips every test that needs a tool.
 """
 
 import os
@@ -10,10 +10,7 @@ from typing import NoReturn
 
 import pytest
 
-from tests.support.environment import TERRAFORM_CONFIGURATION, TOOLS
-
-enabled = True
-"""False with `--quick`, which skips every test that needs a tool."""
+from tests.support.environment import QUICK_PATH, TERRAFORM_CONFIGURATION, TOOLS
 
 _PINNED = "run `scripts/tools`"
 _SYSTEM = "run `scripts/tools --system`"
@@ -57,14 +54,14 @@ def docker_registry() -> Path:
 def tool(program: str, hint: str = _PINNED) -> Path:
     """Find a program. `hint` explains how to install it."""
     found = shutil.which(program, path=TOOLS / "bin") or shutil.which(program)
-    if found is None or not enabled:
+    if found is None or QUICK_PATH:
         missing(f"{program} is not installed; {hint}")
     return Path(found)
 
 
 def missing(reason: str) -> NoReturn:
     """Skip the current test, or fail it in CI."""
-    if not enabled:
+    if QUICK_PATH:
         pytest.skip("needs a real tool; run `scripts/test --all`")
     if os.environ.get("CI") == "true":
         pytest.fail(reason)

@@ -1,6 +1,5 @@
 """Builds contexts and units, and executes Commands in them."""
 
-import os
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -16,10 +15,11 @@ from nyl.units.context import UnitContext
 from nyl.units.driver import Driver, ReceiptFacts, ResolvedUnit, TeardownOrder
 from nyl.units.execution import execute, inspect, plan, plan_teardown, tear_down, verify
 from nyl.units.outcomes import InspectOutcome, Outcome, PlanOutcome, TeardownOutcome, VerifyOutcome
+from tests.support.environment import SYSTEM_PATH
 
 NO_RECEIPT = ReceiptFacts()
 FRESH = TeardownOrder()
-VARIABLES = {"PATH": os.defpath, "HOME": "/nowhere", "LANG": "C.UTF-8"}
+VARIABLES = {"PATH": SYSTEM_PATH, "HOME": "/nowhere", "LANG": "C.UTF-8"}
 
 
 def unit(

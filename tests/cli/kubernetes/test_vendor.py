@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.kubernetes.charts import chart_files
 from tests.support.kubernetes.project import PROJECT
+from tests.support.kubernetes.tools import helm
 from tests.support.servers.chart_server import chart_server
 from tests.support.worlds.world import World
 
@@ -51,6 +52,7 @@ def test_a_file_that_is_not_the_one_of_the_digest_ends_with_exit_1(project: Worl
 
 
 def test_a_vendored_chart_renders_offline_with_its_values_files(project: World) -> None:
+    helm()
     path = "applications/platform/web.yaml"
     with chart_server(project.tmp) as server:
         server.add_chart("web", "1.2.3", chart_files("web", large_yaml="text: large\n"))

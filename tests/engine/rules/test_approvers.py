@@ -1,7 +1,6 @@
 """Runs page, Approvals: from where it is known who approves, and what the project's lookup may answer."""
 
 import json
-import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ from nyl.engine.rules.approvals import Approver, ApproverIdentity, ApproverQuery
 from nyl.engine.run.approvals import ProjectLookup, approver_of
 from nyl.git.config import Identity
 from nyl.units.commands.steps import ProjectPrograms
+from tests.support.environment import SYSTEM_PATH
 
 USER = Identity("Dev", "dev@example.com")
 RUN = "https://ci.example/run/1"
@@ -106,7 +106,7 @@ def test_a_lookup_that_fails_stops_the_invocation(failure: Exception, reported: 
 @pytest.mark.parametrize("script", ["sleep 60", "trap '' TERM; while :; do sleep 0.05; done"])
 def test_a_lookup_that_hangs_is_ended(tmp_path: Path, script: str) -> None:
     def programs(more: Mapping[str, str]) -> ProjectPrograms:
-        return ProjectPrograms(tmp_path, {"PATH": os.defpath, **more}, CancellationToken(), grace=0.2)
+        return ProjectPrograms(tmp_path, {"PATH": SYSTEM_PATH, **more}, CancellationToken(), grace=0.2)
 
     with pytest.raises(NylError, match=r"it timed out after 0\.2 s"):
         ProjectLookup(("/bin/sh", "-c", script), programs, seconds=0.2)(QUESTION)

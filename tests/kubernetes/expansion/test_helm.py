@@ -4,6 +4,7 @@ from pathlib import Path
 
 from nyl.core.process.cancellation import CancellationToken
 from nyl.kubernetes.expansion.helm import Helm
+from tests.support.environment import SYSTEM_PATH
 
 
 def variables(tmp_path: Path, extra: dict[str, str]) -> dict[str, str]:
@@ -12,7 +13,7 @@ def variables(tmp_path: Path, extra: dict[str, str]) -> dict[str, str]:
     program.parent.mkdir()
     program.write_text("#!/bin/sh\nenv\n")
     program.chmod(0o755)
-    environ = {"PATH": f"{program.parent}:/usr/bin:/bin", **extra}
+    environ = {"PATH": f"{program.parent}:{SYSTEM_PATH}", **extra}
     response = Helm(environ, tmp_path / "scratch", CancellationToken()).offline(["template"])
     assert response.failure == ""
     return dict(line.split("=", 1) for line in response.stdout.decode().splitlines())

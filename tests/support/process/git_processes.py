@@ -4,6 +4,8 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.environment import TOOL_PATH
+
 _WRAPPER = """\
 #!/bin/sh
 printf '%s\\n' "$(printf '%s\\037' "$@")" >> '{log}'  # one write: others write at the same time
@@ -27,7 +29,7 @@ class GitRecorder:
     def install(cls, folder: Path) -> "GitRecorder":
         """Writes the recording `git` into a new directory."""
         folder.mkdir(parents=True)
-        real = shutil.which("git", path="/usr/local/bin:/usr/bin:/bin")
+        real = shutil.which("git", path=TOOL_PATH)
         assert real, "git is needed"
         wrapper = folder / "git"
         wrapper.write_text(_WRAPPER.format(log=folder / "calls", git=real))

@@ -30,6 +30,7 @@ from nyl.units.outcomes import (
     Verified,
     VerifyOutcome,
 )
+from tests.support.environment import SYSTEM_PATH
 from tests.units.building import Bench, unit
 
 RECEIPT = ReceiptFacts({"host": "dü", "port": 5}, {"image": {"kind": "ContainerImage"}})
@@ -285,7 +286,7 @@ Run = Callable[..., bytes]
 
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
-    environ = {"PATH": "/usr/bin:/bin", "VAULT": "v", "GIT_DIR": "/decoy", "GIT_SSH_COMMAND": "ssh"}
+    environ = {"PATH": SYSTEM_PATH, "VAULT": "v", "GIT_DIR": "/decoy", "GIT_SSH_COMMAND": "ssh"}
     programs = ProjectPrograms(tmp_path, environ, CancellationToken())
     return lambda script, seconds=30.0: programs(["/bin/sh", "-c", script], seconds)
 
@@ -312,7 +313,7 @@ def test_a_program_that_does_not_end_well_raises_without_what_it_printed(
 
 
 def test_a_missing_program_is_distinguished_from_one_that_cannot_run(tmp_path: Path) -> None:
-    programs = ProjectPrograms(tmp_path, {"PATH": "/bin"}, CancellationToken())
+    programs = ProjectPrograms(tmp_path, {"PATH": SYSTEM_PATH}, CancellationToken())
     (tmp_path / "plain").write_text("")
 
     with pytest.raises(FileNotFoundError):

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from tests.support.environment import SYSTEM_PATH
 from tests.units.images.bench import ImageBench
 
 BUILDX: Mapping[str, Any] = {"builder": {}}
@@ -56,5 +57,5 @@ def _put(image: ImageBench, name: str, text: str) -> Path:
     program = directory / name
     program.write_text(text)
     program.chmod(0o755)
-    image.variables = {**image.variables, "PATH": f"{directory}:/usr/bin:/bin"}
+    image.variables = {**image.variables, "PATH": f"{directory}:{SYSTEM_PATH}"}
     return directory

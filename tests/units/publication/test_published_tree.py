@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from nyl.units.outcomes import Removed, Waiting
+from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.argocd import Applications
 from tests.support.kubernetes.project import CLUSTER, TARGET
 from tests.support.kubernetes.tools import kubectl, tool_path
@@ -185,7 +186,7 @@ def test_a_kubectl_that_fails_otherwise_is_reported(
     directory.mkdir()
     (directory / "kubectl").write_text(f"#!/bin/sh\n{script}\n")
     (directory / "kubectl").chmod(0o755)
-    bench.context.variables = {**bench.context.variables, "PATH": f"{directory}:/usr/bin:/bin"}
+    bench.context.variables = {**bench.context.variables, "PATH": f"{directory}:{SYSTEM_PATH}"}
     refused(bench, reported)
 
 

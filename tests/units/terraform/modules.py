@@ -1,7 +1,6 @@
 """Builds Terraform units: a checkout with a module, a location for its state, and what the tool may see."""
 
 import json
-import os
 import subprocess
 from collections.abc import Mapping
 from datetime import timedelta
@@ -22,6 +21,7 @@ from nyl.units.outcomes import (
 )
 from nyl.units.terraform.driver import OpenTofuDriver, TerraformDriver
 from tests.support import tools
+from tests.support.environment import SYSTEM_PATH
 from tests.units.building import Bench
 
 LOCAL = 'terraform {\n  backend "local" {}\n}\n'
@@ -51,7 +51,7 @@ class Module(Bench):
         self.bin.mkdir()
         self.real = tools.tool(program)
         (self.bin / program).symlink_to(self.real)
-        self.admit(PATH=f"{self.bin}:{os.defpath}")
+        self.admit(PATH=f"{self.bin}:{SYSTEM_PATH}")
         self.context.shared = shared or folder / "cache"
         self.spec: dict[str, Any] = {"source": {"path": "infra/db"}, "backend": {"path": str(self.state)}}
         self.outputs: dict[str, OutputDeclaration] = {}

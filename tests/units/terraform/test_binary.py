@@ -1,11 +1,10 @@
 """Which program is started: the tool itself, of the version that the unit wants."""
 
-import os
-
 import pytest
 
 from nyl.units.outcomes import Failed, FailureCategory, Succeeded
 from tests.support import tools
+from tests.support.environment import SYSTEM_PATH
 from tests.units.terraform.modules import Module, terraform_version
 
 NOISY = '#!/bin/sh\necho "[command]$REAL $*"\n$REAL "$@"\necho "::debug::Terraform exited with code $?."\n'
@@ -27,7 +26,7 @@ def test_a_wrapper_is_passed_over_for_the_tool_later_on_path(either: Module, wra
     later = either.bin.parent / "later"
     later.mkdir()
     (later / first.name).symlink_to(either.real)
-    either.admit(PATH=f"{either.bin}:{later}:{os.defpath}")
+    either.admit(PATH=f"{either.bin}:{later}:{SYSTEM_PATH}")
     assert isinstance(either.apply(size=1), Succeeded)
     assert "[command]" not in either.text
 
@@ -92,14 +91,14 @@ def test_a_shim_selects_the_version_by_module_directory(module: Module, pinned: 
     selected = terraform_version(tools.tofu())  # a second real executable, whose version differs
     module.write(selected, "infra/db/.terraform-version")
     module.tool(f'#!/bin/sh\n[ -f .terraform-version ] && exec {tools.tofu()} "$@"\nexec $REAL "$@"\n')
-    module.admit(PATH=f"{module.bin}:{module.real.parent}:{os.defpath}")
+    module.admit(PATH=f"{module.bin}:{module.real.parent}:{SYSTEM_PATH}")
     module.spec |= {"version": selected} if pinned else {}
     assert module.apply(size=1) == Succeeded(versions={"terraform": selected})
 
 
 def test_a_failing_shim_is_not_replaced_by_another_version(module: Module) -> None:
     module.tool("#!/bin/sh\necho 1.2.3 is not installed >&2\nexit 1\n")
-    module.admit(PATH=f"{module.bin}:{module.real.parent}:{os.defpath}")
+    module.admit(PATH=f"{module.bin}:{module.real.parent}:{SYSTEM_PATH}")
     assert "1.2.3 is not installed" in unfit(module.apply(size=1))
 
 

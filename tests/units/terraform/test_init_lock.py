@@ -15,6 +15,7 @@ from nyl.units.context import UnitContext
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
 from nyl.units.terraform.backend import lock_cache_directory
 from nyl.units.terraform.binary import TerraformError
+from tests.support.tools import terraform
 from tests.units.building import VARIABLES
 from tests.units.terraform.modules import LOCAL, Module
 
@@ -51,6 +52,7 @@ def test_twenty_concurrent_units_never_overlap_in_their_inits(tmp_path: Path) ->
 
 
 def test_the_inits_of_another_process_do_not_overlap_either(tmp_path: Path) -> None:
+    terraform()  # the child processes need it, and cannot skip this test
     program = (
         "import sys, pathlib; from tests.units.terraform.test_init_lock import jealous\n"
         "ended = [jealous(pathlib.Path(sys.argv[1]) / str(n), pathlib.Path(sys.argv[2])).apply() for n in range(3)]\n"
