@@ -1,7 +1,7 @@
 """Record the compatibility fixture of a released commit, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record fc6d777 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 4866eef8 RELEASE_VENV
 
 Record again only to cover more cases, and never with unreleased code: users have the data that the release wrote.
 """
@@ -9,6 +9,7 @@ Record again only to cover more cases, and never with unreleased code: users hav
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -16,11 +17,18 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save, use_fixed_url
+from tests.compatibility.fields import document_fields, schema_fields
+from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save, since, use_fixed_url
+from tests.support.actions.events import pull_request
+from tests.support.actions.runner import ActionsRunner
+from tests.support.faults.crashes import until
 from tests.support.servers.chart_server import ChartServer, chart_server
+from tests.support.servers.github_bodies import Pull
+from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.servers.image_registry import buildah_environment, image_registry
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.worlds.declarations import from_artifact, from_unit, resource
+from tests.support.worlds.policies import policy
 from tests.support.worlds.world import World
 
 MODULE = """\
@@ -45,7 +53,40 @@ output "known" { value = "${var.name}-${var.value}" }
 output "computed" { value = terraform_data.public.output }
 """
 """The state server's address comes from `TF_VAR_server`, so tests can serve the recorded states on any port."""
+REPLACED_MODULE = """\
+terraform {
+  backend "http" { address = "${var.server}/${var.name}" }
+}
+variable "server" {}
+variable "name" {}
+variable "value" {}
+resource "terraform_data" "disk" { triggers_replace = var.value }
+"""
+SCHEMAS = (
+    "AppProjectDefinition ApplicationGroup ArgoCDInstance Cluster Command DeploymentTarget Environment "
+    "EnvironmentGroup GitRepository HelmChart KubernetesPublication Kustomize OciImage OpenTofu Policy PromotionPath "
+    "Release RemoteManifest Terraform OperationReport PlanReport ReconcileReport StatusReport TeardownReport "
+    "ValidateReport VerifyReport"
+)
+REPORTS = (
+    "status -e lifecycle",
+    "status -e doubtful",
+    "status -e checked",
+    "status -e live",
+    "status -e unknown",
+    "plan -e reapplied",
+    "history -e checked",
+    "get environments",
+    "get units -e lifecycle",
+    "get unit build -e staging",
+    "get outputs -e staging",
+    "get states -e testing",
+    "lease show -e staging",
+    "state check -e staging",
+)
+"""Commands that write no state and need no deployment tool."""
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {value: '%s'}\n"
+PASS_SMOKE = """echo '{"smoke": "pass"}' > "$NYL_ATTESTATIONS" """
 FIXED_HOST_NAME = "import os\nname = os.uname()\nos.uname = lambda: os.uname_result((name[0], 'runner', *name[2:]))\n"
 
 
@@ -60,7 +101,7 @@ def main(release: str, venv: Path) -> None:
         world.git("config", "user.name", "CI")
         world.git("config", "user.email", "ci@example.com")
         for environment in ("dev", "lifecycle", "killed"):
-            world.environment(environment, unitSelector={"matchLabels": {"in": environment}})
+            declare_environment(world, environment)
         world.initialise("dev", "lifecycle", "killed")
         record_tree(world, charts)
         record_kinds(world, states)
@@ -68,14 +109,25 @@ def main(release: str, venv: Path) -> None:
         record_killed_run(world)
         keys = {unit: each["executionKey"] for unit, each in world.plan().environment()["units"].items()}
         (fixture / "execution-keys.json").write_text(json.dumps(keys, indent=2) + "\n")
-        if release != "4db1baa":
+        if release in since("fc6d777"):
             subprocess.run([python, "-I", scripts / "record_surface.py", fixture / "surface.json"], check=True)
             record_promotion(world)
             record_teardowns(world)
             record_plan(world, states, fixture)
+        if release in since("4866eef8"):
+            record_reapply(world)
+            record_uncertain_unit(world)
+            record_rejections(world)
+            record_policies(world)
+            record_saved_run(world, fixture)
+            record_destructions(world, states, fixture)
+            record_interface(world, fixture)
         save(world, release)
         world.nyl("init", "--github")
         shutil.copytree(world.root / ".github/workflows", fixture / "workflows", dirs_exist_ok=True)
+    for file in filter(Path.is_file, fixture.rglob("*")):
+        assert name not in file.read_text(), file
+        assert str(venv) not in file.read_text(), file
 
 
 def record_tree(world: World, charts: ChartServer) -> None:
@@ -167,23 +219,21 @@ def record_killed_run(world: World) -> None:
 
 def record_promotion(world: World) -> None:
     """Rename a unit in `staging`, attest it, and promote its commit and one output to `production`."""
-    labels = {"in": "staging"}
-    world.environment("staging", unitSelector={"matchLabels": labels}, attestations=["qa"])
+    labels = declare_environment(world, "staging", attestations=["qa"])
     path = {
         "from": {"environment": "staging"},
         "to": {"environment": "production"},
         "evidence": "attested",
         "values": {"version": {"select": {"unit": "build", "output": "version"}}},
     }
-    smoke = """echo '{"smoke": "pass"}' > "$NYL_ATTESTATIONS" """
-    tested = {"script": smoke, "attestations": [{"name": "smoke"}], "teardown": ["./scripts/compile.sh"]}
+    tested = {"script": PASS_SMOKE, "attestations": [{"name": "smoke"}], "teardown": ["./scripts/compile.sh"]}
     world.unit("compile", labels=labels, writes={"version": "1.0"}, **tested)
     world.initialise("staging").reconcile("-e", "staging")
     declaration = (world.project / "units/compile.yaml").read_text().replace("name: compile", "name: build")
     world.remove("units/compile.yaml").write("units/build.yaml", declaration + "  movedFrom: compile\n")
     world.write("release.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
     source = {"fromPromotion": {"path": "release"}}
-    world.environment("production", unitSelector={"matchLabels": {"in": "production"}}, source=source)
+    declare_environment(world, "production", source=source)
     world.unit("rollout", labels={"in": "production"}, values={"version": {"fromPromotion": {"value": "version"}}})
     world.initialise("production").reconcile("-e", "staging")
     world.nyl("attest", "-e", "staging", "--name", "qa", "--result", "pass")
@@ -193,8 +243,8 @@ def record_promotion(world: World) -> None:
 
 def record_teardowns(world: World) -> None:
     """Leave a teardown that started and failed, and one that is not allowed yet, in `leaving`."""
-    labels, outage = {"in": "leaving"}, '[ ! -e "$HOME/outage" ]'
-    world.environment("leaving", unitSelector={"matchLabels": labels})
+    labels = declare_environment(world, "leaving")
+    outage = '[ ! -e "$HOME/outage" ]'
     for name in ("started", "waiting"):
         teardown = {"command": [f"./scripts/{name}.sh"], "idempotent": True}
         world.unit(name, labels=labels, script=outage, teardown=teardown)
@@ -210,17 +260,12 @@ def record_plan(world: World, states: StateServer, fixture: Path) -> None:
     The plan shows the change to `previewed`. It shows none for `assumed`, whose input is known only after the apply.
     """
     world.environ["TF_VAR_server"] = states.backend("reviewed")["address"]
-    world.environment("reviewed", unitSelector={"matchLabels": {"in": "reviewed"}})
+    declare_environment(world, "reviewed")
     world.write("sensitive/main.tf", SENSITIVE_MODULE)
 
     def declare(name: str, value: Any) -> None:
-        spec = {
-            "source": {"path": "sensitive"},
-            "env": {"passthrough": ["TF_VAR_server"]},
-            "variables": {"name": name, "value": value},
-            "outputs": {"known": {"type": "string"}, "computed": {"type": "string"}},
-        }
-        declare_unit(world, "OpenTofu", name, spec, "reviewed")
+        outputs = {"known": {"type": "string"}, "computed": {"type": "string"}}
+        declare_unit(world, "OpenTofu", name, served_spec("sensitive", name, value) | {"outputs": outputs}, "reviewed")
 
     declare("producer", "1")
     declare("previewed", from_unit("producer", "known"))
@@ -229,12 +274,173 @@ def record_plan(world: World, states: StateServer, fixture: Path) -> None:
     declare("producer", "2")
     world.commit("Change the producer")
     use_fixed_url(world)
-    plan = world.plan("-e", "reviewed", "--preview").stdout
-    assert str(world.tmp) not in plan
-    (fixture / "plan.json").write_text(plan)
+    (fixture / "plan.json").write_text(world.plan("-e", "reviewed", "--preview").stdout)
     (fixture / "tfstate").mkdir(exist_ok=True)
     for name in ("producer", "previewed", "assumed"):
         (fixture / "tfstate" / f"{name}.json").write_bytes(states.states[f"/reviewed/{name}"])
+
+
+def record_reapply(world: World) -> None:
+    """In `reapplied`, run a producer again after its `rerun` consumers, attest a unit, and leave a pending teardown."""
+    labels = declare_environment(world, "reapplied")
+    rerun = {"unit": "schema", "rerun": True}
+    world.unit("schema", labels=labels, idempotent=True)
+    world.unit("consumer", labels=labels, dependsOn=[rerun])
+    attestations = [{"name": "smoke"}, {"name": "review", "from": "external"}]
+    world.unit("tested", labels=labels, script=PASS_SMOKE, attestations=attestations)
+    world.unit("gated", labels=labels, dependsOn=[{"unit": "tested", "evidence": "attested"}])
+    world.unit("removed", labels=labels, teardown=["./scripts/removed.sh"])
+    downstream = declare_environment(world, "downstream")
+    world.unit("follower", labels=downstream, dependsOn=[rerun | {"environment": "reapplied"}])
+    world.initialise("reapplied", "downstream").reconcile("-e", "reapplied", exits=2)
+    world.nyl("attest", "-e", "reapplied", "--unit", "tested", "--name", "review", "--result", "pass")
+    world.reconcile("-e", "reapplied", "-e", "downstream")
+    world.forget().reconcile("-e", "reapplied", "--unit", "schema", "--reapply", "--reason", "Restored a backup")
+    world.remove("units/removed.yaml").commit("Remove a deployed unit")
+    world.reconcile("-e", "reapplied", exits=2)
+    assert world.ran() == ["schema"]
+
+
+def record_uncertain_unit(world: World) -> None:
+    """Import a killed run in `doubtful`, which records its unit as uncertain."""
+    labels = declare_environment(world, "doubtful")
+    world.unit("uncertain", labels=labels, script='[ ! -e "$HOME/crash" ] || kill -KILL $PPID')
+    (world.tmp / "home/crash").touch()
+    world.initialise("doubtful").reconcile("-e", "doubtful", exits=-9)
+    world.nyl("lease", "break", "-e", "doubtful", "--reason", "The runner was killed")
+    world.reconcile("-e", "doubtful", exits=4)
+
+
+def record_rejections(world: World) -> None:
+    """Reject three tagged commits on the path from `testing` to `live`, each in a different way."""
+    labels = declare_environment(world, "testing", attestations=["qa"])
+    live = declare_environment(world, "live", source={"fromPromotion": {"path": "launch"}})
+    path = {"from": {"environment": "testing"}, "to": {"environment": "live"}, "evidence": "attested"}
+    world.write("launch.yaml", resource("gitops.nyl/v1", "PromotionPath", "launch", path))
+    world.unit("candidate", labels=labels).unit("site", labels=live).initialise("testing", "live")
+
+    def deploy(tag: str, result: str) -> str:
+        world.unit("candidate", labels=labels, arguments=[tag]).unit("site", labels=live, arguments=[tag])
+        commit = world.commit(f"Release {tag}")
+        world.git("push", "-q", "origin", f"HEAD:refs/tags/{tag}")
+        world.reconcile("-e", "testing")
+        world.nyl("attest", "-e", "testing", "--name", "qa", "--result", result)
+        return commit
+
+    def promote(*arguments: str) -> None:
+        world.nyl("promote", "launch", *arguments)
+        world.reconcile("-e", "live")
+
+    stable = deploy("stable", "pass")
+    promote()
+    deploy("rolled-back", "pass")
+    promote()
+    promote("--revision", stable, "--reason", "Slow")
+    deploy("failed", "fail")
+    superseded = deploy("failed-later", "pass")
+    deploy("fixed", "pass")
+    world.nyl("attest", "-e", "testing", "--name", "qa", "--result", "fail", "--expect-revision", superseded)
+
+
+def record_policies(world: World) -> None:
+    """Leave an allowed, a denied and a waived OpenTofu unit in `checked`."""
+    labels = {"in": "checked"}
+    world.environment("checked", labels, unitSelector={"matchLabels": labels})
+    world.write("disk/main.tf", REPLACED_MODULE)
+    for name in ("allowed", "denied", "waived"):
+        declare_unit(world, "OpenTofu", name, served_spec("disk", name, "1"), "checked")
+    for enforcement, unit in (("deny", "denied"), ("approval", "waived")):
+        spec = {"command": f'[ "$NYL_UNIT" != {unit} ]', "enforcement": enforcement}
+        policy(world, enforcement, environmentSelector={"matchLabels": labels}, **spec)
+    world.initialise("checked")
+    digest = world.plan("-e", "checked", exits=3).environment("checked")["units"]["waived"]["changeDigest"]
+    world.reconcile("-e", "checked", "--approve", f"waived={digest}", exits=3)
+
+
+def record_saved_run(world: World, fixture: Path) -> None:
+    """Cancel a run in `offline` while the remote rejects its result, and keep the file that it saves."""
+    labels = declare_environment(world, "offline")
+    world.unit("account", labels=labels, writes={"id": "acct-4711"}, script='touch "$HOME/offline"')
+    world.initialise("offline")
+    hook = world.origin / "hooks/pre-receive"
+    hook.write_text('#!/bin/sh\n[ ! -e "$HOME/offline" ]\n')
+    hook.chmod(0o755)
+    process = world.start("reconcile", "-e", "offline")
+    until(lambda: bool(world.git("for-each-ref", "refs/nyl-saved")))
+    process.terminate()
+    process.communicate()
+    hook.unlink()
+    (file,) = world.root.glob(".git/nyl/saved-runs/offline/*.json")
+    shutil.move(file, fixture / "saved-run.json")
+
+
+def record_destructions(world: World, states: StateServer, fixture: Path) -> None:
+    """Merge a pull request with a replacement in `replacing` and a teardown in `removing`.
+
+    Keep its comment, each environment's plan, and the report of a run that stopped before the replacement.
+    """
+    declare_environment(world, "replacing")
+    labels = declare_environment(world, "removing")
+    declare_unit(world, "OpenTofu", "disk", served_spec("disk", "disk", "1"), "replacing")
+    world.unit("obsolete", labels=labels, teardown=["./scripts/obsolete.sh"]).unit("kept", labels=labels)
+    world.initialise("replacing", "removing").reconcile("-e", "replacing", "-e", "removing")
+    declare_unit(world, "OpenTofu", "disk", served_spec("disk", "disk", "2"), "replacing")
+    world.remove("units/obsolete.yaml").commit("Replace a disk and remove a unit")
+    (fixture / "comment.md").write_text(plan_comment(world, "replacing removing"))
+    (fixture / "tfstate/disk.json").write_bytes(states.states["/reviewed/disk"])
+    unseen = world.tmp / "unseen.json"
+    unseen.write_text('{"environments": {}}')
+    (fixture / "shown").mkdir(exist_ok=True)
+    for environment in ("replacing", "removing"):
+        plan = world.plan("-e", environment)
+        (fixture / f"shown/{environment}-plan.json").write_text(plan.stdout)
+        stopped = world.reconcile("-e", environment, "--allow-teardown", "--shown", unseen, exits=2)
+        if environment == "replacing":
+            (fixture / "shown/replacing-stopped.json").write_text(stopped.stdout)
+
+
+def plan_comment(world: World, environments: str) -> str:
+    """Plan HEAD as a pull request's job does, and return the posted comment."""
+    head, base = world.git("rev-parse", "HEAD", "HEAD^").split()
+    event = pull_request(head, head=head, base=base)
+    with serve_github() as github:
+        github.pulls = [Pull(head_sha=head)]
+        api = {"GITHUB_API_URL": github.address}
+        runner = ActionsRunner(world.tmp, world.root, world.environ, event, variables=api)
+        run = runner.run_action(token=TOKEN, environment=environments, comment_key="plan")
+        assert not run.failed, run.text
+        (comment,) = github.comments
+    return comment.body
+
+
+def record_interface(world: World, fixture: Path) -> None:
+    """Keep the schemas' fields, the reports' exit codes and keys, and the installed hook."""
+    schemas = {kind: sorted(schema_fields(world.nyl("schema", kind).json)) for kind in SCHEMAS.split()}
+    (fixture / "schemas.json").write_text(json.dumps(schemas, indent=1) + "\n")
+    reports = {}
+    for command in REPORTS:
+        report = world.report(*command.split(), exits=None)
+        reports[command] = {"exitCode": report.code, "keys": sorted(set(document_fields(report.json)))}
+    (fixture / "reports.json").write_text(json.dumps(reports, indent=1) + "\n")
+    world.nyl("hooks", "install")
+    hook = (world.root / ".git/hooks/pre-push").read_text()
+    (fixture / "pre-push").write_text(re.sub(r"^(python|package)=.*", r"\1=@\1@", hook, flags=re.MULTILINE))
+
+
+def declare_environment(world: World, name: str, **spec: Any) -> dict[str, str]:
+    """Declare an environment, and return the labels of its units."""
+    labels = {"in": name}
+    world.environment(name, unitSelector={"matchLabels": labels}, **spec)
+    return labels
+
+
+def served_spec(module: str, name: str, value: Any) -> dict[str, Any]:
+    """Return the spec of a unit whose state is on the server in `TF_VAR_server`."""
+    return {
+        "source": {"path": module},
+        "env": {"passthrough": ["TF_VAR_server"]},
+        "variables": {"name": name, "value": value},
+    }
 
 
 def declare_unit(world: World, kind: str, name: str, spec: dict[str, Any], environment: str = "dev") -> None:

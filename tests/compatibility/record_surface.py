@@ -1,6 +1,7 @@
 """Write the names that users can depend on. `record` runs this with the release's Python."""
 
 import ast
+import importlib
 import json
 import sys
 from collections.abc import Iterator
@@ -35,13 +36,20 @@ def definitions() -> Iterator[tuple[str, str]]:
             yield module, " ".join(names)
 
 
+def python_names() -> dict[str, str]:
+    """Return the offered names by module. In a release with `nyl.api`, all other modules are internal."""
+    if not (PACKAGE / "api").exists():
+        return dict(definitions())
+    return {module: " ".join(importlib.import_module(module).__all__) for module in ("nyl.api", "nyl.api.testing")}
+
+
 def main(file: Path) -> None:
     action = yaml.safe_load((PACKAGE / "project/scaffold/action/action.yml").read_bytes())
     surface = {
         "commands": dict(commands(root, "nyl")),
         "codes": " ".join(sorted(each.value for each in Code)),
         "action": {section: " ".join(action[section]) for section in ("inputs", "outputs")},
-        "python": dict(definitions()),
+        "python": python_names(),
     }
     file.write_text(json.dumps(surface, indent=1) + "\n")
 

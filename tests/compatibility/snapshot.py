@@ -11,13 +11,18 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 from tests.support.worlds.world import World
 
 FIXTURE = Path(__file__).with_name("fixture")
-RELEASES = ("4db1baa", "fc6d777")
+RELEASES = ("4db1baa", "fc6d777", "4866eef8")
 """The released commits, oldest first. Each has a directory in `FIXTURE`."""
 
 _UNESCAPED = string.punctuation.replace("%", "") + " \t\n"
 
 REMOTE_URL = "../origin.git"
 """A relative URL keeps the recording directory out of the state and the published trees."""
+
+
+def since(release: str) -> tuple[str, ...]:
+    """Return a release and all later ones."""
+    return RELEASES[RELEASES.index(release) :]
 
 
 def save(world: World, release: str) -> None:

@@ -1,51 +1,49 @@
-"""The plan file and the claims that fc6d777 wrote still apply to its OpenTofu states."""
+"""The plan files, claims and policy results of each release still apply to its OpenTofu states."""
 
 import json
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.compatibility.snapshot import FIXTURE, restore, use_fixed_url
-from tests.support.servers.state_server import StateServer, state_server
-from tests.support.tools import tofu
+from tests.compatibility.snapshot import FIXTURE, since
+from tests.support.servers.state_server import StateServer
 from tests.support.worlds.world import World
 
-RELEASE = "fc6d777"
-PLAN = FIXTURE / RELEASE / "plan.json"
 
-
-@pytest.fixture
-def states() -> Iterator[StateServer]:
-    tofu()
-    with state_server() as server:
-        for file in (FIXTURE / RELEASE / "tfstate").iterdir():
-            server.states[f"/reviewed/{file.stem}"] = file.read_bytes()
-        yield server
-
-
-@pytest.fixture
-def world(tmp_path: Path, states: StateServer) -> World:
-    restored = restore(tmp_path, RELEASE)
-    restored.environ["TF_VAR_server"] = states.backend("reviewed")["address"]
-    use_fixed_url(restored)
-    return restored
-
-
-def test_a_plan_file_applies_its_changes_but_no_follow_on_update(world: World, states: StateServer) -> None:
+@pytest.mark.parametrize("release", since("fc6d777"))
+def test_a_plan_file_applies_its_changes(world: World, states: StateServer, release: str) -> None:
+    """The plans of fc6d777 cover no update that follows from a changed output."""
+    follows = release != "fc6d777"
     assumed = states.states["/reviewed/assumed"]
 
-    verdicts = world.reconcile("-e", "reviewed", "--plan", PLAN, exits=2).verdicts("reviewed")
+    ended = world.reconcile("-e", "reviewed", "--plan", FIXTURE / release / "plan.json", exits=0 if follows else 2)
 
-    assert verdicts == {"producer": "executed", "previewed": "executed", "assumed": "awaiting-approval"}
+    follow_on = "executed" if follows else "awaiting-approval"
+    assert ended.verdicts("reviewed") == {"producer": "executed", "previewed": "executed", "assumed": follow_on}
     assert b"password-2" in states.states["/reviewed/producer"]
     assert b"password-producer-2" in states.states["/reviewed/previewed"]
-    assert states.states["/reviewed/assumed"] == assumed
+    assert (states.states["/reviewed/assumed"] != assumed) == follows
 
 
-def test_a_claim_rejects_another_state(world: World, states: StateServer) -> None:
-    other = json.dumps(json.loads(states.states["/reviewed/producer"]) | {"lineage": "other"}).encode()
+@pytest.mark.parametrize(
+    ("release", "change"),
+    [
+        *(pytest.param(each, {"lineage": "other"}, id=f"{each}-lineage") for each in since("fc6d777")),
+        *(pytest.param(each, {"serial": 0}, id=f"{each}-serial") for each in since("4866eef8")),
+    ],
+)
+def test_a_claim_rejects_another_or_older_state(world: World, states: StateServer, change: dict[str, object]) -> None:
+    other = json.dumps(json.loads(states.states["/reviewed/producer"]) | change).encode()
     states.states["/reviewed/producer"] = other
 
     assert "NYL-RESOURCE-CHANGED" in world.reconcile("-e", "reviewed", exits=3).stdout
     assert states.states["/reviewed/producer"] == other
+
+
+@pytest.mark.parametrize("release", since("4866eef8"))
+def test_a_denied_unit_runs_once_its_policy_is_removed(world: World, states: StateServer) -> None:
+    assert "NYL-POLICY-DENIED" in world.reconcile("-e", "checked", exits=3).codes
+
+    world.remove("policies/deny.yaml").commit()
+
+    verdicts = world.reconcile("-e", "checked").verdicts("checked")
+    assert verdicts == {"allowed": "current", "denied": "executed", "waived": "current"}

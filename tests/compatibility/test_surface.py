@@ -1,8 +1,11 @@
-"""The commands, flags, error codes, Action interface and Python names of fc6d777 still exist."""
+"""Each release's commands, flags, codes, JSON keys, resource fields, Action, hook and Python names still work."""
 
 import importlib
 import json
+import shlex
+import sys
 from pathlib import Path
+from typing import Any
 
 import click
 import pytest
@@ -10,14 +13,21 @@ import yaml
 
 from nyl.cli.root import root
 from nyl.core.codes import Code
-from tests.compatibility.snapshot import FIXTURE
+from tests.compatibility.fields import document_fields, schema_fields
+from tests.compatibility.snapshot import FIXTURE, since
+from tests.support.worlds.world import World
 
 ROOT = Path(__file__).parents[2]
-SURFACE = json.loads((FIXTURE / "fc6d777/surface.json").read_bytes())
+since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
 
 
-def test_commands_and_flags_still_exist() -> None:
-    for path, flags in SURFACE["commands"].items():
+@pytest.fixture(params=since("fc6d777"))
+def surface(request: pytest.FixtureRequest) -> dict[str, Any]:
+    return json.loads((FIXTURE / request.param / "surface.json").read_bytes())
+
+
+def test_commands_and_flags_still_exist(surface: dict[str, Any]) -> None:
+    for path, flags in surface["commands"].items():
         command = root
         for name in path.split()[1:]:
             command = command.get_command(click.Context(command), name)
@@ -25,19 +35,46 @@ def test_commands_and_flags_still_exist() -> None:
         assert set(flags.split()) <= {flag for each in command.params for flag in each.opts + each.secondary_opts}, path
 
 
-def test_error_codes_still_exist() -> None:
-    assert set(SURFACE["codes"].split()) <= {each.value for each in Code}
+def test_error_codes_still_exist(surface: dict[str, Any]) -> None:
+    assert set(surface["codes"].split()) <= {each.value for each in Code}
 
 
-def test_action_inputs_and_outputs_still_exist() -> None:
+def test_action_inputs_and_outputs_still_exist(surface: dict[str, Any]) -> None:
     action = yaml.safe_load((ROOT / "action.yml").read_bytes())
 
-    for section, names in SURFACE["action"].items():
+    for section, names in surface["action"].items():
         assert set(names.split()) <= action[section].keys()
 
 
 @pytest.mark.filterwarnings("ignore:nyl.* has moved to:DeprecationWarning")
-def test_public_functions_and_classes_still_import() -> None:
-    names = ((path, name) for path, names in SURFACE["python"].items() for name in names.split())
+def test_public_functions_and_classes_still_import(surface: dict[str, Any]) -> None:
+    names = ((path, name) for path, names in surface["python"].items() for name in names.split())
 
     assert [f"{path}.{name}" for path, name in names if not hasattr(importlib.import_module(path), name)] == []
+
+
+@since_4866eef8
+def test_resource_and_report_schemas_keep_their_fields(world: World, release: str) -> None:
+    for kind, fields in json.loads((FIXTURE / release / "schemas.json").read_bytes()).items():
+        assert set(fields) <= schema_fields(world.nyl("schema", kind).json), kind
+
+
+@since_4866eef8
+def test_reports_keep_their_exit_codes_and_keys(world: World, release: str) -> None:
+    for command, recorded in json.loads((FIXTURE / release / "reports.json").read_bytes()).items():
+        report = world.report(*command.split(), exits=recorded["exitCode"])
+        assert set(recorded["keys"]) <= set(document_fields(report.json)), command
+
+
+@since_4866eef8
+@pytest.mark.parametrize("python", [sys.executable, "/uninstalled"], ids=["upgraded-in-place", "found-on-path"])
+def test_an_installed_hook_checks_a_push(tmp_path: Path, release: str, python: str) -> None:
+    hook = (FIXTURE / release / "pre-push").read_text()
+    hook = hook.replace("@python@", shlex.quote(python)).replace("@package@", shlex.quote(str(ROOT / "nyl")))
+    world = World(tmp_path).write(".git/hooks/pre-push", hook, 0o755)
+    accepted = world.pair().commit()
+
+    world.unit("migrate", dependsOn=["unknown"]).commit(push=False)
+    world.git("push", "origin", "HEAD:main", check=False)
+
+    assert world.refs()["refs/heads/main"] == accepted

@@ -8,45 +8,44 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.snapshot import FIXTURE, RELEASES, restore
+from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.kubernetes.tools import helm
 from tests.support.worlds.world import World
 
 UNITS = ("image", "network", "database", "seed", "manifests")
-since_fc6d777 = pytest.mark.parametrize("release", RELEASES[1:])
-
-
-@pytest.fixture(params=RELEASES)
-def release(request: pytest.FixtureRequest) -> str:
-    return request.param
+since_fc6d777 = pytest.mark.parametrize("release", since("fc6d777"))
+since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
 
 
 @pytest.fixture
-def world(tmp_path: Path, release: str) -> World:
+def world(world: World, tmp_path: Path) -> World:
     """The recorded project. Starting a deployment tool fails and shows in `world.ran()`."""
-    helm()
-    restored = restore(tmp_path, release)
     (tmp_path / "bin").mkdir()
     for name in ("terraform", "tofu", "buildah"):
         program = tmp_path / "bin" / name
-        program.write_text(f"#!/bin/sh\necho {name} >> '{restored.log}'\nexit 1\n")
+        program.write_text(f"#!/bin/sh\necho {name} >> '{world.log}'\nexit 1\n")
         program.chmod(0o755)
-    restored.environ["PATH"] = f"{tmp_path / 'bin'}:{restored.environ['PATH']}"
-    restored.environ |= dict.fromkeys(("STORAGE_DRIVER", "BUILDAH_ISOLATION", "CONTAINERS_STORAGE_CONF"), "unused")
-    return restored
+    world.environ["PATH"] = f"{tmp_path / 'bin'}:{world.environ['PATH']}"
+    world.environ |= dict.fromkeys(("STORAGE_DRIVER", "BUILDAH_ISOLATION", "CONTAINERS_STORAGE_CONF"), "unused")
+    return world
 
 
 def test_all_state_is_readable(world: World) -> None:
-    world.nyl("validate")
     for environment in (file.stem for file in (world.project / "environments").iterdir()):
         world.nyl("state", "check", "-e", environment)
         world.nyl("history", "-e", environment)
     assert "net-1-2" in world.nyl("get", "outputs", "-e", "dev").stdout
+
+
+def test_the_project_is_valid_and_every_kind_is_current(world: World) -> None:
+    helm()
+    world.nyl("validate")
     units = world.report("status", "-e", "dev", exits=(0, 2)).environment()["units"]
     assert {name: each["receipt"] for name, each in units.items()} == dict.fromkeys(UNITS, "current")
 
 
 def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
+    helm()
     keys = json.loads((FIXTURE / release / "execution-keys.json").read_text())
 
     units = world.plan().environment()["units"]
@@ -55,6 +54,7 @@ def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
 
 
 def test_no_unit_executes_again(world: World) -> None:
+    helm()
     published = world.refs()["refs/heads/deploy"]
     world.commit("Upgrade nyl")
 
@@ -87,6 +87,7 @@ def test_a_killed_run_is_imported(world: World) -> None:
 
 
 def test_a_tree_renders_from_the_vendor_snapshot_and_is_not_republished(world: World) -> None:
+    helm()
     published = world.refs()["refs/heads/deploy"]
 
     world.nyl("publish-tree", "--target", "static")
@@ -95,10 +96,12 @@ def test_a_tree_renders_from_the_vendor_snapshot_and_is_not_republished(world: W
 
 
 def test_the_vendor_snapshot_is_complete(world: World) -> None:
+    helm()
     world.remove("kubernetes/dev.yaml").nyl("vendor", "--check")
 
 
 def test_published_trees_still_belong_to_the_project(world: World) -> None:
+    helm()
     path = "applications/shop/web.yaml"
     world.write(path, (world.project / path).read_text().replace("{{ inputs.image }}", "changed"))
     world.commit()
@@ -155,3 +158,93 @@ def test_a_started_teardown_continues_and_a_pending_one_waits(world: World) -> N
 
     world.reconcile("-e", "leaving", "--allow-teardown")
     assert world.ran() == ["started", "waiting"]
+
+
+@since_4866eef8
+def test_a_former_name_still_identifies_its_unit(world: World) -> None:
+    uid = world.stored("observed/units/build.yaml", environment="staging")["unit"]["uid"]
+    declaration = (world.project / "units/build.yaml").read_text().replace("movedFrom", "# was")
+    world.remove("units/build.yaml").write("units/compile.yaml", declaration.replace("name: build", "name: compile"))
+    world.write("release.yaml", (world.project / "release.yaml").read_text().replace("build", "compile")).commit()
+
+    world.reconcile("-e", "staging", "--allow-teardown")
+
+    assert world.stored("observed/units/compile.yaml", environment="staging")["unit"]["uid"] == uid
+    assert world.ran() == []
+
+
+@since_4866eef8
+def test_an_earlier_reapply_or_attestation_reruns_no_unit(world: World) -> None:
+    world.commit("Upgrade nyl")
+
+    for _ in range(2):  # the second run reads the state that the first one wrote
+        ended = world.reconcile("-e", "reapplied", "-e", "downstream", exits=2)
+        current = dict.fromkeys(("schema", "consumer", "tested", "gated"), "current")
+        assert ended.verdicts("reapplied") == current | {"removed": "pending-teardown"}
+        assert ended.verdicts("downstream") == {"follower": "current"}
+    assert world.ran() == []
+
+
+@since_4866eef8
+def test_a_changed_producer_still_reruns_its_consumers(world: World) -> None:
+    world.unit("schema", labels={"in": "reapplied"}, idempotent=True, script="true").commit()
+
+    world.reconcile("-e", "reapplied", "-e", "downstream", exits=2)
+
+    assert sorted(world.ran()) == ["consumer", "follower", "schema"]
+
+
+@since_4866eef8
+def test_recorded_passes_let_a_changed_consumer_run(world: World) -> None:
+    world.write("scripts/gated.sh", (world.project / "scripts/gated.sh").read_text() + "true\n").commit()
+
+    world.reconcile("-e", "reapplied", exits=2)
+
+    assert world.ran() == ["gated"]
+
+
+@since_4866eef8
+def test_a_command_that_had_succeeded_is_torn_down(world: World) -> None:
+    assert world.reconcile("-e", "reapplied", "--allow-teardown").verdicts("reapplied")["removed"] == "removed"
+    assert world.ran() == ["removed"]
+
+
+@since_4866eef8
+def test_an_uncertain_unit_waits_for_a_recovery(world: World) -> None:
+    assert world.reconcile("-e", "doubtful", exits=4).verdicts("doubtful") == {"uncertain": "uncertain"}
+    assert world.ran() == []
+
+    world.nyl("recover", "-e", "doubtful", "--unit", "uncertain", "--retry", "--reason", "Checked")
+    world.reconcile("-e", "doubtful")
+    assert world.ran() == ["uncertain"]
+
+
+@since_4866eef8
+def test_a_saved_run_is_imported(world: World, release: str) -> None:
+    world.nyl("recover", "-e", "offline", "--from-file", FIXTURE / release / "saved-run.json")
+
+    assert world.reconcile("-e", "offline").verdicts("offline") == {"account": "current"}
+    assert "acct-4711" in world.nyl("get", "outputs", "-e", "offline").stdout
+    assert world.ran() == []
+
+
+@since_4866eef8
+@pytest.mark.parametrize("tag", ["rolled-back", "failed", "failed-later"])
+def test_a_rejected_commit_needs_an_override(world: World, tag: str) -> None:
+    promotion = ("promote", "launch", "--revision", world.git("rev-parse", tag, cwd=world.origin), "--reason", "Needed")
+
+    assert "--allow-rejected" in world.nyl(*promotion, exits=2).stderr
+    world.nyl(*promotion, "--allow-rejected")
+
+
+@since_4866eef8
+def test_a_rollback_stays_deployed(world: World) -> None:
+    assert world.reconcile("-e", "live").verdicts("live") == {"site": "current"}
+
+
+@since_4866eef8
+def test_policy_results_stay_in_the_history(world: World) -> None:
+    latest = world.report("history", "-e", "checked").json["details"]["transitions"][0]
+
+    assert latest["results"] == {"allowed": "executed", "denied": "failed", "waived": "executed"}
+    assert latest["waived"] == {"waived": ["approval"]}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.compatibility.snapshot import FIXTURE, RELEASES
+from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.actions.events import Event, merge_group, push, workflow_dispatch
 from tests.support.actions.runner import ACTION, ActionsRunner
 from tests.support.actions.steps import Inputs, StepsRun
@@ -22,7 +22,6 @@ LOCATIONS = ("nyl-dev/nyl", "./.github/actions/nyl")
 Jobs = Callable[..., StepsRun]
 
 
-@pytest.mark.parametrize("release", RELEASES)
 def test_the_action_has_every_input_and_output_that_the_workflows_use(release: str) -> None:
     action, inputs, outputs = yaml.safe_load((ACTION / "action.yml").read_bytes()), set(), set()
 
@@ -92,12 +91,14 @@ def test_the_workflows_of_4db1baa_plan_and_apply(world: World, job: Jobs) -> Non
 
 
 @pytest.mark.slow
-def test_the_workflows_of_fc6d777_plan_and_apply(world: World, job: Jobs) -> None:
-    assert job("fc6d777/plan/plan", merge_group).steps[-1].outputs["environments"] == '["dev"]'
-    assert job("fc6d777/reconcile/environments", push).outputs == {"stages": '[["dev"]]'}
+@pytest.mark.parametrize("release", since("fc6d777"))
+def test_the_staged_workflows_plan_and_apply(world: World, job: Jobs, release: str) -> None:
+    planned = next(step for step in job(f"{release}/plan/plan", merge_group).steps if step.name == "Plan")
+    assert planned.outputs["environments"] == '["dev"]'
+    assert job(f"{release}/reconcile/environments", push).outputs == {"stages": '[["dev"]]'}
 
     inputs = {"environment": "dev", "approve": "true", "teardown": "true"}
-    plan = job("fc6d777/deploy/plan", push, inputs=inputs)
-    job("fc6d777/deploy/apply", push, inputs=inputs, needs={"plan": {"outputs": plan.outputs}})
+    plan = job(f"{release}/deploy/plan", push, inputs=inputs)
+    job(f"{release}/deploy/apply", push, inputs=inputs, needs={"plan": {"outputs": plan.outputs}})
 
     assert sorted(world.ran()) == ["gated", "new", "old"]

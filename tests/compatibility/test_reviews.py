@@ -1,0 +1,49 @@
+"""A destruction that a release showed in a report or pull request comment still counts as reviewed."""
+
+import pytest
+
+from tests.compatibility.snapshot import FIXTURE, since, use_fixed_url
+from tests.support.actions.events import push
+from tests.support.actions.runner import ActionsRunner
+from tests.support.servers.github_bodies import Pull
+from tests.support.servers.github_server import TOKEN, serve_github
+from tests.support.worlds.world import World
+
+pytestmark = pytest.mark.parametrize("release", since("4866eef8"))
+
+
+@pytest.fixture(params=["removing", "replacing"])
+def environment(request: pytest.FixtureRequest, world: World) -> str:
+    """An environment with a pending destruction: a Command's teardown, or an OpenTofu resource's replacement."""
+    if request.param == "replacing":
+        request.getfixturevalue("states")
+    use_fixed_url(world)
+    return request.param
+
+
+@pytest.mark.parametrize(
+    ("environment", "report"),
+    [("removing", "plan"), ("replacing", "plan"), ("replacing", "stopped")],
+    indirect=["environment"],
+)
+def test_a_shown_file_allows_its_destruction(world: World, release: str, environment: str, report: str) -> None:
+    plan, shown = (FIXTURE / release / f"shown/{environment}-{each}.json" for each in ("plan", report))
+
+    world.reconcile("-e", environment, "--allow-teardown", "--plan", plan, "--shown", shown)
+
+    world.nyl("status", "-e", environment)
+
+
+def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
+    merged, plan = world.git("rev-parse", "HEAD"), FIXTURE / release / f"shown/{environment}-plan.json"
+    inputs = {"environment": environment, "plan_file": str(plan), "require_review": "true", "allow_teardown": "true"}
+
+    with serve_github() as github:
+        github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
+        github.comment((FIXTURE / release / "comment.md").read_text())
+        api = {"GITHUB_API_URL": github.address}
+        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api)
+        run = runner.run_action(token=TOKEN, command="reconcile", **inputs)
+
+    assert "The plan comment of #7 showed destructive changes" in run.text
+    world.nyl("status", "-e", environment)
