@@ -22,7 +22,6 @@ from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
 from nyl.engine.rules.reviewed_plan import destruction_reason
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.agenda import RunFacts, desired_document
-from nyl.engine.run.claims import ClaimGuard
 from nyl.engine.run.resolver import Resolution
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.teardown_reports import Deletions
@@ -57,7 +56,7 @@ class Plannable(Struct, frozen=True):
     plan: "Callable[[UnitContext], PlanOutcome]"
     spec: Mapping[str, Any] | None = None
     """The resolved spec of an execution."""
-    request_claims: Callable[[ClaimGuard], object] | None = None
+    request_claims: Callable[["UnitExecutor"], object] | None = None
     subject: "Project | DesiredUnit | None" = None
     """What policies select by: the project of an execution, or the document of a teardown."""
 
@@ -180,7 +179,7 @@ def plannable_executions(survey: Survey, units: Iterable[UnitReport]) -> dict[st
         spec = resolution.resolved_spec
         if spec is not None and Capability.PLAN in unit.driver.capabilities(spec):
             document = desired_document(facts, unit, resolution, survey.ledger.desired_of(name))
-            request = _claim_request(document, Work.EXECUTION, survey.ledger, facts.source_commit)
+            request = _claim_request(document, survey.ledger, facts.source_commit)
             changes[name] = replace(plannable_execution(survey, unit, resolution), request_claims=request)
     return changes
 
@@ -285,8 +284,8 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project)
 
 
-def _claim_request(document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> Callable[[ClaimGuard], object]:
-    return lambda guard: guard.request(document, work, ledger, commit)
+def _claim_request(document: DesiredUnit, ledger: Ledger, commit: str) -> Callable[["UnitExecutor"], object]:
+    return lambda executor: executor.claims.request(document, Work.EXECUTION, ledger, commit)
 
 
 def _needs_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
@@ -307,8 +306,13 @@ def _teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Planna
         resolved = unit.resolved(document.unit.environment, document.resolved_spec)
         return plan_teardown(unit.driver, resolved, context, receipt)
 
+    def request(executor: "UnitExecutor") -> None:
+        from nyl.engine.run.new_claims import ClaimFinder
+
+        commit = deletions.source_commit
+        executor.claims.preview_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
+
     is_resumed = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
-    request = _claim_request(document, Work.TEARDOWN, deletions.ledger, deletions.source_commit)
     return Plannable(unit, recorded.place, run_plan, request_claims=request, subject=None if is_resumed else document)
 
 
@@ -318,7 +322,7 @@ def _plan_changes(
     executor.invocation.load_policies()
     for change in changes.values():
         if change.request_claims is not None:
-            change.request_claims(executor.claims)
+            change.request_claims(executor)
     outcomes = yield from executor.in_parallel(lambda name, own: partial(plan_unit, own, changes[name]), changes)
     check_plan_cancelled(executor.invocation.workspace, executor.environment)
     return outcomes

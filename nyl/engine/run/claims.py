@@ -69,6 +69,8 @@ class ClaimGuard:
         self._indexes: dict[tuple[str, Work], ClaimIndex] = {}
         self._found: dict[tuple[str, str, str], Claims | str] = {}
         """The results of `FindClaims`, by declaration."""
+        self._running_first: set[tuple[str, str, str]] = set()
+        """The new units that a plan assumes to have run before its teardowns, by declaration."""
         self.requests: dict[str, Request] = {}
 
     def preload(self, drivers: Iterable[Driver], source_commit: str) -> None:
@@ -117,6 +119,23 @@ class ClaimGuard:
             request = self.requests[identity.name] = replace(request, error=error)
             self._set_local(replace(request.unit, claims=request.reserved))
             return request
+
+    def preview_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
+        """Like `request`, for a plan. A new unit without resources cannot continue this one, and will run before it."""
+        request = self.request(document, Work.TEARDOWN, ledger, source_commit)
+        if request is None or request.error is None:
+            return
+        before = self._declared_at(document.source_commit)
+        for new in rules.unproven_units(
+            request.unit, before, self._declared_at(source_commit).values(), self._owners()
+        ):
+            is_comparable = new.environment == document.unit.environment and new.claims is not None
+            if is_comparable and new.declaration not in self._running_first:
+                found = find(new)
+                if isinstance(found, Mapping) and found and not rules.established(found):
+                    self._running_first.add(new.declaration)
+        self._set_local(request.unit)
+        self.request(document, Work.TEARDOWN, ledger, source_commit)
 
     def confirm(self, name: str, found: Mapping[str, str]) -> NylError | None:
         """Check and record the resources and instance ids that a unit's driver found."""
@@ -187,7 +206,8 @@ class ClaimGuard:
         if request.work is not Work.TEARDOWN or _is_explicit(document):
             return None
         unit, before, owners = request.unit, self._declared_at(document.source_commit), self._owners()
-        if error := rules.successor_error(unit, before, request.declared, owners):
+        unproven = [new for new in request.declared if new.declaration not in self._running_first]
+        if error := rules.successor_error(unit, before, unproven, owners):
             return error
         for new in rules.unproven_units(unit, before, request.declared, owners):
             # This job is not expected to have another environment's credentials.

@@ -96,6 +96,14 @@ def test_state_is_not_destroyed_while_a_new_unit_has_an_unresolved_backend(appli
     assert resource_ids(applied)
 
 
+@pytest.mark.parametrize("migrated", [False, True])
+def test_a_plan_accepts_a_new_unit_with_the_same_module_only_if_its_state_is_empty(applied, migrated):
+    if migrated:
+        shutil.copy(tfstate(applied, "a"), tfstate(applied, "b"))
+    stack(applied.remove("units/db.yaml"), "database", state="b").commit()
+    assert (CLAIMED in applied.plan(exits=1 if migrated else 2).codes) is migrated
+
+
 def test_state_left_behind_by_a_migration_is_not_destroyed(applied):
     shutil.copy(tfstate(applied, "a"), tfstate(applied, "b"))
     stack(applied.remove("units/db.yaml"), "database", state="b", environment="prod").commit()
