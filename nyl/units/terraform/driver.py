@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import cache
 from typing import Any
 
-from nyl.core.canonical import finite, no_constant
+from nyl.core.canonical import canonical_json, finite, no_constant
 from nyl.core.structs import replace
 from nyl.project.resources import UNITS
 from nyl.units.admission import WITHHELD_VARIABLES
@@ -145,7 +145,10 @@ class TerraformDriver:
             return error.with_effect if started else error.without_effect
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
-        """Report drift if a plan has changes. The state is not locked, so read-only credentials are enough."""
+        """Report drift if a plan has changes, or if the state's outputs differ from the receipt.
+
+        The state is not locked, so read-only credentials are enough.
+        """
         try:
             with open_workdir(self.program, unit, context, mask_variables) as workdir:
                 plan = _Plan(workdir, make_plan(workdir, lock=False, state=StateUse.READ))
@@ -153,6 +156,8 @@ class TerraformDriver:
                 change = None if is_empty and parsed_declarations(workdir) else plan.shown.change
                 if change is not None and not is_empty and not change.only_reads:
                     return Verified(True, _summarize(change.steps))
+                if changed := _changed_outputs(receipt.outputs, plan.saved.stored_outputs):
+                    return Verified(True, _summarize(tuple(f"output {name} changed outside nyl" for name in changed)))
                 if plan.partial:
                     raise _partial_error("only part of the module was checked", plan)
                 return Verified(False)
@@ -294,6 +299,11 @@ def _query_outputs(workdir: Workdir) -> Mapping[str, Any]:
     except (AttributeError, KeyError, TypeError):
         message = f"`{workdir.binary.program} output -json` returned an unexpected format"
         raise TerraformError(message, FailureCategory.OUTPUTS) from None
+
+
+def _changed_outputs(recorded: Mapping[str, Any], stored: Mapping[str, Any]) -> list[str]:
+    """Return the names of the receipt's outputs that have another value in the state."""
+    return sorted(name for name, value in recorded.items() if canonical_json(value) != canonical_json(stored.get(name)))
 
 
 def _summarize(steps: tuple[str, ...]) -> str:

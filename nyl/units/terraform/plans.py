@@ -34,7 +34,7 @@ from nyl.units.terraform.changes import (
 )
 from nyl.units.terraform.options import extra_options, lock_options, partial_option
 from nyl.units.terraform.ownership import claim_state, claim_version, read_state, recording_new_state
-from nyl.units.terraform.saved_plans import PriorState, can_hold_output, printed_changes, read_prior_state
+from nyl.units.terraform.saved_plans import PriorState, can_hold_output, outputs_of, printed_changes, read_prior_state
 from nyl.units.terraform.sensitive import HeldOutput, mask_plan, may_generate_sensitive_values, without_secrets
 from nyl.units.terraform.workdir import Workdir
 
@@ -85,6 +85,8 @@ class SavedPlan(Struct, frozen=True):
     """The unmasked changes that `plan` printed, unless they may differ from the output of `show`."""
     json: bytes = b""
     """The text of `document`."""
+    stored_outputs: Mapping[str, Any] = {}
+    """With `StateUse.READ`: the outputs in the state, including sensitive ones."""
 
     @property
     def is_remote(self) -> bool:
@@ -110,18 +112,18 @@ def make_plan(
     options = [*(["-destroy"] if destroy else []), *(lock_options(workdir, "plan") if lock else ["-lock=false"])]
     arguments = ("-input=false", "-no-color", "-detailed-exitcode", f"-out={file}", *options)
     reads_file, prior = state is not None and _can_read_state_later(workdir), None
-    if not reads_file:
-        _use_state(workdir, state, None)
+    outputs = {} if reads_file else _use_state(workdir, state, None)
     # The plan's text is held back until the sensitive values in it are known and can be masked.
     with held.before_state_is_masked() if reads_file else nullcontext():
         result = workdir.run("plan", *arguments, translate=held.after_progress)
     if reads_file:
         prior = read_prior_state(workdir, file) if result.exit_code in (_UNCHANGED, _CHANGED) else None
-        _use_state(workdir, state, prior)
+        outputs = _use_state(workdir, state, prior)
         result = held.release_errors(result)
     partial = partial_option(workdir) or ("resource targeting" if _TARGETED.search(held.data) else "")
     changes = printed_changes(workdir, bytes(held.data)) if held.is_complete else None
-    plan = SavedPlan(file, result.exit_code == _UNCHANGED, destroy, partial, prior=prior, printed=changes)
+    is_empty = result.exit_code == _UNCHANGED
+    plan = SavedPlan(file, is_empty, destroy, partial, prior=prior, printed=changes, stored_outputs=outputs)
     # Reading the plan starts every provider again, so it is done only if it may have new sensitive values.
     has_sensitive = b"sensitive" in held.data
     if result.exit_code not in (_UNCHANGED, _CHANGED):
@@ -329,13 +331,15 @@ def _can_read_state_later(workdir: Workdir) -> bool:
     return is_pulled and can_hold_output(workdir) and isinstance(context, UnitContext) and not context.wants_only_claims
 
 
-def _use_state(workdir: Workdir, use: StateUse | None, prior: PriorState | None) -> None:
+def _use_state(workdir: Workdir, use: StateUse | None, prior: PriorState | None) -> Mapping[str, Any]:
+    """Claim the state, or read it and return its outputs."""
+    if use is StateUse.READ:
+        return prior.outputs if prior else outputs_of(read_state(workdir))
     if use is StateUse.CLAIM and prior is not None:
         claim_version(workdir, prior.lineage, prior.serial)
     elif use is StateUse.CLAIM:
         claim_state(workdir)
-    elif use is StateUse.READ and prior is None:
-        read_state(workdir)
+    return {}
 
 
 def _new_serial(plan: SavedPlan, prior: PriorState, applied: ApplyMessages, seconds: float) -> int | None:

@@ -59,10 +59,15 @@ def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
             return None
         mask_state(workdir, stored)
         mask_state(workdir, refreshed)
-        outputs = {name: output["value"] for name, output in stored["outputs"].items()}
-        return PriorState(lineage, serial, outputs, frozenset(str(each["attributes"].get("id")) for each in instances))
+        ids = frozenset(str(each["attributes"].get("id")) for each in instances)
+        return PriorState(lineage, serial, outputs_of(stored), ids)
     except (OSError, BadZipFile, zlib.error, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None
+
+
+def outputs_of(state: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a state's output values by name. A state omits those that are null."""
+    return {name: output.get("value") for name, output in (state.get("outputs") or {}).items()}
 
 
 def can_hold_output(workdir: Workdir) -> bool:
