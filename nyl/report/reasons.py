@@ -151,9 +151,7 @@ def _wait_text(unit: UnitReport, wait: ProducerWait) -> str:
     if own or (preview is not None and not (preview.assumed or preview.unknown)):
         return "; ".join(filter(None, (own, f"runs after {_names(wait.producers)}")))
     if wait.reruns_with:
-        return (
-            f"runs after {_names(wait.reruns_with)} if {'it changes' if len(wait.reruns_with) == 1 else 'one changes'}"
-        )
+        return f"runs again if {_names(wait.reruns_with)} {'runs' if len(wait.reruns_with) == 1 else 'run'}"
     if wait.reads:
         return f"runs after {_names(wait.reads)} if {'its' if len(wait.reads) == 1 else 'their'} outputs change"
     return f"checked again after {_names(wait.producers)}"

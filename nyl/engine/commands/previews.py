@@ -30,7 +30,13 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason, key_for_receipt
 from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.execution_key import changed_inputs, with_dependency_keys
+from nyl.engine.rules.execution_key import (
+    changed_inputs,
+    rerun_dependencies,
+    rerun_reason,
+    with_dependency_keys,
+    with_dependency_runs,
+)
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.run.producers import ProducerReceipt
@@ -40,6 +46,7 @@ from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait
 from nyl.project.resources import DriftRepair
 from nyl.project.units import UnitAddress
+from nyl.state.model.documents import InputRecord, Receipt
 from nyl.units.driver import Capability
 from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
 
@@ -112,7 +119,7 @@ class Previews(Struct):
             elif self._may_run(unit, resolution):
                 self.forecasts[self._address(name)] = Forecast(self._recorded(name), assumed=True)
                 if name in self.rows:
-                    row = self.rows[name] = with_wait(self.survey, self.rows[name])
+                    row = self.rows[name] = with_wait(self.survey, self.rows[name], self._awaited(unit, resolution))
                     explanation = _explain_own_inputs(row, ledger, has_fingerprint=own.has_fingerprint(unit))
                     self._update(name, may_run=True, inputs_digest=own.digest(unit, None), explanation=explanation)
 
@@ -189,7 +196,7 @@ class Previews(Struct):
         observed = self.survey.ledger.observed_of(name)
         receipt = observed.receipt if observed else None
         key = key_for_receipt(unit.driver, spec, inputs, receipt, self.survey.ledger.desired_of(name))
-        decision = self._decide(name, key)
+        decision = self._decide(name, key, reruns=self._reruns(unit, inputs, receipt))
         runs = decision.status is DecisionStatus.READY
         self.forecasts[self._address(name)] = Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed))
         kept = values if own.has_fingerprint(unit) else None
@@ -217,17 +224,43 @@ class Previews(Struct):
                 provisional[reference.pointer] = digest(found[0])
         return values, Preview(tuple(assumed), tuple(unknown), provisional_values=provisional)
 
-    def _decide(self, name: str, key: str) -> Decision:
+    def _reruns(self, unit: CheckedUnit, inputs: InputRecord, receipt: Receipt | None) -> bool:
+        """Return whether a dependency with `rerun: true` will run, or has run since the unit's receipt."""
+        spec = unit.rendered.spec
+        forecasts = {address: self._forecast(unit.name, address) for address in rerun_dependencies(spec)}
+        receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
+        has_run = bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
+        return has_run or any(forecast.runs for forecast in forecasts.values())
+
+    def _decide(self, name: str, key: str, *, reruns: bool) -> Decision:
         ledger = self.survey.ledger
         observed = ledger.observed_of(name)
         converges = self.survey.prepared.environment.drift_repair is DriftRepair.CONVERGE
         restores = converges and drift_of(observed, ledger.snapshot) is not None
         receipt = observed.receipt if observed and not (observed.condition or repair_of(observed)) else None
-        current = receipt is not None and receipt.execution_key == key and not (restores or ledger.has_attempt(name))
+        must_run = restores or reruns or ledger.has_attempt(name)
+        current = receipt is not None and receipt.execution_key == key and not must_run
         return Decision(DecisionStatus.CURRENT if current else DecisionStatus.READY, restores=restores)
 
+    def _awaited(self, unit: CheckedUnit, resolution: Resolution) -> list[UnitAddress]:
+        """Return the producers that block a unit, or that may run and give it new work.
+
+        A producer whose drift repair awaits approval blocks no consumer, because its receipt is still current. A
+        reconcile with that approval runs the consumers too, so the plan must cover them.
+        """
+        followed = (*rerun_dependencies(unit.rendered.spec), *(reference.producer for reference in unit.references))
+        inputs = {address.seen_from(self.survey.prepared.name) for address in followed}
+        return [
+            address
+            for address, found in resolution.producers.items()
+            if not isinstance(found, ProducerReceipt)
+            or (address in inputs and self._address(address.unit, address.environment) in self.forecasts)
+        ]
+
     def _may_run(self, unit: CheckedUnit, resolution: Resolution) -> bool:
-        awaited = [address for address, found in resolution.producers.items() if not isinstance(found, ProducerReceipt)]
+        if resolution.status is DecisionStatus.HELD:
+            return False
+        awaited = self._awaited(unit, resolution)
         if not awaited or any(self._address(need.unit, need.environment) not in self.forecasts for need in awaited):
             return False
         attested_later = {requirement.producer for requirement in unit.requirements if requirement.external}
@@ -239,10 +272,11 @@ class Previews(Struct):
         return decide_unevaluated(observed, recovery_policy(unit, unit.rendered.spec)).status is DecisionStatus.READY
 
     def _forecast(self, consumer: str, address: UnitAddress) -> Forecast:
+        if forecast := self.forecasts.get(self._address(address.unit, address.environment)):
+            return forecast
         found = self.survey.resolutions[consumer].producers[address.seen_from(self.survey.prepared.name)]
-        if isinstance(found, ProducerReceipt):
-            return Forecast(found, found.receipt.execution_key, runs=False)
-        return self.forecasts[self._address(address.unit, address.environment)]
+        assert isinstance(found, ProducerReceipt)
+        return Forecast(found, found.receipt.execution_key, runs=False)
 
     def _recorded(self, name: str) -> ProducerReceipt | None:
         ledger = self.survey.ledger

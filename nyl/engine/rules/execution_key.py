@@ -12,6 +12,7 @@ from nyl.core import structs
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.masking import combined_masker
 from nyl.core.pointers import field_path, get, join, replace
+from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Explanation, ValueChange
 from nyl.project.units import UnitAddress
@@ -59,6 +60,39 @@ def with_dependency_keys(spec: Mapping[str, Any], key_of: Callable[[UnitAddress]
 def dependency_keys(resolved_spec: Mapping[str, Any]) -> dict[UnitAddress, str]:
     """Return the execution keys that `with_dependency_keys` added, by dependency."""
     return {_address(entry): entry["executionKey"] for entry in resolved_spec.get("dependsOn", ()) if _reruns(entry)}
+
+
+def rerun_dependencies(spec: Mapping[str, Any]) -> list[UnitAddress]:
+    """Return the `dependsOn` entries that have `rerun: true`."""
+    return [_address(entry) for entry in spec.get("dependsOn", ()) if _reruns(entry)]
+
+
+def followed_run(receipt: Receipt | None) -> str | None:
+    """Return the run that wrote a receipt, unless an earlier release did.
+
+    Consumers have no record of those executions. Counting them as new would make an upgrade rerun the consumers.
+    """
+    return receipt.run if receipt and receipt.dependency_runs is not None else None
+
+
+def with_dependency_runs(
+    inputs: InputRecord, spec: Mapping[str, Any], receipt_of: Callable[[UnitAddress], Receipt | None]
+) -> InputRecord:
+    """Add the run that last executed each dependency with `rerun: true`.
+
+    A dependency's key does not show a drift repair, --reapply or a recreation. Its run does, but it differs between
+    environments, so it stays out of the consumer's key.
+    """
+    runs = {str(address): run for address in rerun_dependencies(spec) if (run := followed_run(receipt_of(address)))}
+    return structs.replace(inputs, dependency_runs=runs) if runs else inputs
+
+
+def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
+    """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
+    # Names are not compared, because a dependency may have been renamed.
+    known = set((receipt.dependency_runs or {}).values()) if receipt else set()
+    names = [name for name, run in inputs.dependency_runs.items() if run not in known]
+    return f"{enumerated(names)} ran again" if names else ""
 
 
 def _reruns(entry: object) -> bool:
@@ -140,6 +174,8 @@ def changed_inputs(
         if recorded.inputs.fingerprint != inputs.fingerprint:
             other.insert(0, "the fingerprint's output changed")
         other += _dependencies(dependency_keys(old), dependency_keys(new))
+        if not other and (reason := rerun_reason(inputs, receipt)):
+            other.append(reason)
     if receipt.behavior_version != driver.behavior_version:
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
     before, after = keyed_spec(driver, old, recorded.inputs.sources), keyed_spec(driver, new, inputs.sources)

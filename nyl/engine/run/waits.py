@@ -1,22 +1,24 @@
 """Describe the blocked units that only wait for their producers, for plan and status."""
 
+from collections.abc import Collection
+
 from nyl.core.structs import replace
 from nyl.engine.model.results import ProducerWait, UnitReport
-from nyl.engine.rules.execution_key import changed_inputs, dependency_keys, with_dependency_keys
+from nyl.engine.rules.execution_key import changed_inputs, rerun_dependencies
 from nyl.engine.run.producers import Unavailable
 from nyl.engine.run.survey import Survey
+from nyl.project.units import UnitAddress
 
 
-def with_wait(survey: Survey, row: UnitReport) -> UnitReport:
-    """Add the producers that a unit waits for, and the changes of its own inputs."""
+def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress] = ()) -> UnitReport:
+    """Add the producers that a unit waits for or that are `expected` to run, and the changes of its own inputs."""
     prepared, ledger = survey.prepared, survey.ledger
     unit, observed = prepared.units[row.unit], ledger.observed_of(row.unit)
     receipt = observed.receipt if observed else None
     producers = survey.resolutions[row.unit].producers
-    awaited = [address for address, found in producers.items() if isinstance(found, Unavailable)]
+    awaited = [address for address, found in producers.items() if isinstance(found, Unavailable) or address in expected]
     read = {reference.producer.seen_from(prepared.name) for reference in unit.references}
-    reruns = dependency_keys(with_dependency_keys(unit.rendered.spec, lambda _address: ""))
-    followed = {address.seen_from(prepared.name) for address in reruns}
+    followed = {address.seen_from(prepared.name) for address in rerun_dependencies(unit.rendered.spec)}
     wait = ProducerWait(
         tuple(map(str, awaited)),
         tuple(str(address) for address in awaited if address in read),

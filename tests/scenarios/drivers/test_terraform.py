@@ -216,3 +216,26 @@ def test_exec_imports_a_resource_that_only_a_newer_commit_declares(world: World)
     assert "--source HEAD" in world.nyl(*command, *arguments, exits=3).stderr
     world.nyl(*command, "--source", "HEAD", *arguments)
     assert "existing" in stacks.resource_ids(world)
+
+
+def test_consumers_follow_the_outputs_of_a_manual_apply(world: World) -> None:
+    program, states = tools.terraform(), world.tmp / "states"
+    world.environment(values={"states": str(states)})
+    terraform(world, "db", "x", outputs={"id": {"type": "string"}, "host": {"type": "string"}})
+    world.write("infra/db/host.tf", _KEY + 'output "host" {\n  value = md5(terraform_data.key.id)\n}\n')
+    terraform(world, "app", from_unit("db", "host"))
+    terraform(world, "reader", "y", dependsOn=[{"unit": "db", "rerun": True}]).initialise().reconcile()
+    state, module = states / "db.tfstate", world.clone("manual") / "infra/db"
+    for arguments in (
+        ("init", f"-backend-config=path={state}"),
+        ("apply", "-auto-approve", "-var=parent=x", "-replace=terraform_data.key"),
+    ):
+        subprocess.run([program, *arguments], cwd=module, env=world.environ, capture_output=True, check=True)
+
+    verified = world.report("verify", "-e", "dev", exits=3)
+    assert verified.unit("db")["detail"] == "output host changed outside nyl"
+    (world.tmp / "plan.json").write_text(world.plan("--preview").stdout)
+    run = world.reconcile("--plan", world.tmp / "plan.json")
+    assert run.verdicts() == {"db": "executed", "app": "executed", "reader": "executed"}
+    assert run.unit("app")["outputs"]["id"] == json.loads(state.read_text())["outputs"]["host"]["value"]
+    world.nyl("verify", "-e", "dev")
