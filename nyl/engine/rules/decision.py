@@ -21,7 +21,7 @@ from nyl.engine.rules.approvals import (
     manual_approval_reason,
     missing_approval_reason,
 )
-from nyl.engine.rules.execution_key import defines_field, differs_only_in_unused_files, execution_key
+from nyl.engine.rules.execution_key import defines_field, differs_only_in_unused_files, execution_key, rerun_reason
 from nyl.engine.rules.holds import repair_approval_reason
 from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
 from nyl.project.resources import DriftRepair
@@ -167,6 +167,14 @@ def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: b
     if attempted or observed is None or observed.condition is None or observed.receipt is None:
         return False
     return observed.condition.unstarted and observed.receipt.execution_key == key != observed.condition.execution_key
+
+
+def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: ObservedUnit | None) -> Decision:
+    """Make a current unit run again if a dependency with `rerun: true` has executed since its receipt."""
+    if decision.status is not DecisionStatus.CURRENT or inputs is None or observed is None:
+        return decision
+    reason = rerun_reason(inputs, observed.receipt)
+    return Decision(DecisionStatus.READY, reason) if reason else decision
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:

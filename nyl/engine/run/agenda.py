@@ -270,6 +270,7 @@ def receipt_checkpoint(
         },
         artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
         approval=approval,
+        dependency_runs=document.inputs.dependency_runs,
     )
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))

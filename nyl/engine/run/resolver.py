@@ -29,6 +29,7 @@ from nyl.engine.rules.decision import (
     decide,
     decide_blocked,
     decide_kept,
+    decide_rerun,
     decide_unevaluated,
     forward_only_commit,
     is_reverted_failure,
@@ -37,7 +38,7 @@ from nyl.engine.rules.decision import (
     permit_unevaluated,
 )
 from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.execution_key import with_dependency_keys
+from nyl.engine.rules.execution_key import with_dependency_keys, with_dependency_runs
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.reviewed_plan import ReviewDecision
@@ -85,7 +86,7 @@ class Resolution(Struct, frozen=True):
     error: NylError | None = None
     """Set if resolution failed, for example because a referenced value is missing from the receipt."""
     producers: Mapping[UnitAddress, ProducerReceipt | Unavailable] = {}
-    """All producers, if the unit waits for any of them."""
+    """All producers, unless the unit cannot be resolved for another reason."""
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
     kept_commit: str | None = None
@@ -365,6 +366,7 @@ class Resolver:
             observed = self.ledger.observed_of(unit.name)
         version = unit.driver.behavior_version
         decision = decide(found.key, version, observed, found.policy, inspected, attempted=attempted)
+        decision = decide_rerun(decision, found.inputs, observed)
         if decision.status is DecisionStatus.READY and (error := _size_error(unit, found.spec)):
             return Resolution(decide_blocked(error.diagnostic.message, observed), error=error)
         return Resolution(
@@ -374,6 +376,7 @@ class Resolver:
             found.inputs,
             found.provenance,
             found.readiness,
+            producers=producers,
             references=found.references,
         )
 
@@ -402,6 +405,7 @@ class Resolver:
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
         spec = with_dependency_keys(completion.spec, lambda address: production_of(address).receipt.execution_key)
+        inputs = with_dependency_runs(inputs, spec, lambda address: production_of(address).receipt)
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
         key = key_for_receipt(unit.driver, spec, inputs, receipt, self.ledger.desired_of(unit.name))

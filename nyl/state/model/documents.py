@@ -164,6 +164,8 @@ class InputRecord(Document, frozen=True):
     variables: tuple[str, ...] = ()
     """Names of the environment variables that the unit may read."""
     extra: Data = {}
+    dependency_runs: Mapping[str, str] = {}
+    """Dependency with `rerun: true` -> the run that last executed it. This is not part of the key."""
 
 
 class Producer(Document, frozen=True):
@@ -258,6 +260,8 @@ class Receipt(Document, frozen=True):
     extra: Data = {}
     abandoned_teardown: AbandonedTeardown | None = None
     """Set if the resources may be partly destroyed. Such a receipt never becomes current again."""
+    dependency_runs: Mapping[str, str] | None = None
+    """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier releases."""
 
 
 class Work(StrEnum):

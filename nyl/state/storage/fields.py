@@ -267,8 +267,9 @@ _RULES: dict[type, _Rules] = {
     ),
     model.Receipt: _Rules(
         "executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
-        "approval abandonedTeardown",
+        "approval abandonedTeardown dependencyRuns",
         defaults={"versions": NODEFAULT},
+        always=("dependencyRuns",),
         read=_read_receipt,
         write=_write_receipt,
     ),
