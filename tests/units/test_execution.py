@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import signal
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -157,3 +158,12 @@ def test_a_private_directory_is_deleted_even_with_directories_that_cannot_be_wri
         assert directory.stat().st_mode & 0o777 == 0o700
 
     assert not directory.exists()
+
+
+def test_a_failure_before_the_first_effect_is_reported_as_not_started(bench: Bench) -> None:
+    driver = Scripted(lambda: Failed(FailureCategory.START, True, "no tool", started=False))
+    reported = bench.execute(driver, unit({}))
+    bench.context.cancellation.cancel(signal.SIGINT)
+    for outcome in (reported, bench.execute(driver, unit({}))):
+        assert isinstance(outcome, Failed)
+        assert not outcome.started

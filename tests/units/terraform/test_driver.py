@@ -5,7 +5,8 @@ import signal
 import threading
 
 from nyl.core.canonical import is_digest
-from nyl.units.driver import RecoveryPolicy
+from nyl.project.units import OutputDeclaration
+from nyl.units.driver import ReceiptFacts, RecoveryPolicy
 from nyl.units.outcomes import (
     AwaitingApproval,
     Failed,
@@ -131,6 +132,18 @@ def test_only_a_failure_during_or_after_the_apply_has_started(either: Module) ->
     either.declare(typo="integer")
     assert not has_started(SHOWN)
     assert not either.state.exists()
+    either.outputs.clear()
     either.declare(size="string")
     assert has_started(SHOWN)
     assert has_started(SHOWN + 'resource "terraform_data" "b" {\n provisioner "local-exec" { command = "false" }\n}')
+
+
+def test_only_a_changed_output_is_drift(either: Module) -> None:
+    outputs = {"a": '{ b = [1.5, null, 1e30, "x"], c = toset([true]) }', "none": "null", "whole": "3.0"}
+    either.write(LOCAL + "".join(f'output "{name}" {{ value = {value} }}\n' for name, value in outputs.items()))
+    either.declare(a="object", whole="integer")
+    either.outputs["none"] = OutputDeclaration("string", nullable=True)
+    recorded = either.applied()
+    assert either.verify(either.driver, either.unit, ReceiptFacts(recorded)) == Verified(False)
+    outdated = ReceiptFacts({**recorded, "whole": 4})
+    assert either.verify(either.driver, either.unit, outdated) == Verified(True, "output whole changed outside nyl")
