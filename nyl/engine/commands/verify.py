@@ -33,7 +33,7 @@ from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.states import runner_name, stored_artifact
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports
+from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.holds import effective_policy, repair_of
 from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.executor import open_executor
@@ -41,6 +41,7 @@ from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_w
 from nyl.engine.run.unit_reports import failed_attestations
 from nyl.project.resources import DriftRepair
 from nyl.state.leasing.session import Session
+from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import Landed, StateSnapshot, Transition
 from nyl.units.driver import Capability, ReceiptFacts, RecoveryPolicy
@@ -190,7 +191,9 @@ class _Verification:
         for name, outcome in outcomes.items():
             receipt = snapshot.observed[name].receipt
             assert receipt is not None
-            checks.append(ReceiptVerification(read[name].document, receipt, outcome, now))
+            document = read[name].document
+            upstream = upstream_runs(snapshot, name) if declared_names(document.spec) else {}
+            checks.append(ReceiptVerification(document, receipt, outcome, now, upstream))
         return tuple(checks), tuple(executor.warnings)
 
     def _receipt(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:

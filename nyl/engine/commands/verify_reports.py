@@ -16,7 +16,7 @@ from nyl.core.text import with_article
 from nyl.engine.model.results import Finding, UnitReport
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import driver_results, merge_results
+from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, reapply_options
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
@@ -36,6 +36,8 @@ class ReceiptVerification(Struct, frozen=True):
     receipt: Receipt
     outcome: VerifyOutcome
     at: Instant
+    upstream: Mapping[str, str] = {}
+    """The runs that had last executed the unit and its dependencies, if it declares attestations."""
 
     @property
     def unit(self) -> str:
@@ -158,14 +160,18 @@ def is_receipt_unchanged(look: ReceiptVerification, desired: DesiredUnit | None,
 def discard_outdated_results(
     units: Sequence[UnitReport], looks: Sequence[ReceiptVerification], snapshot: StateSnapshot
 ) -> tuple[tuple[UnitReport, ...], tuple[ReceiptVerification, ...]]:
-    """Discard results whose receipts changed during verification, and mark those units as unverified."""
+    """Discard results whose receipts changed during verification, and mark those units as unverified.
+
+    Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
+    """
     valid = tuple(
         look
         for look in looks
         if is_receipt_unchanged(look, snapshot.desired.get(look.unit), snapshot.observed.get(look.unit))
+        and (not look.attestations or look.upstream.items() >= upstream_runs(snapshot, look.unit).items())
     )
     outdated = {look.unit for look in looks} - {look.unit for look in valid}
-    changed = "its receipt changed while it was verified"
+    changed = "its receipt or a dependency's changed while it was verified"
     reports = tuple(
         replace(report, verdict=Finding.UNVERIFIED, detail=changed, health=None) if report.unit in outdated else report
         for report in units

@@ -8,7 +8,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant, format_duration
 from nyl.core.text import enumerated
 from nyl.engine.promotion.states import Drift, SettledState, scope_label
-from nyl.engine.rules.attestations import driver_retest_commands
+from nyl.engine.rules.attestations import document_reports, driver_retest_commands, pending_clause, rerun_advice
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
 from nyl.project.resources import EvidenceLevel
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, AttestationResult, declared_names
@@ -37,7 +37,8 @@ def missing_evidence(
             if recorded := state.results.get(scope, {}).get(name):
                 start = max(start, recorded.at)
             else:
-                missing.append(f"attestation {scope_label(scope)}/{name} is pending")
+                (report,) = document_reports([name], state.unit_attestations.get(scope))
+                missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(report)}")
     if missing or not requirements.soak_time:
         return tuple(missing)
     return tuple(_missing_soak_time(state, start, requirements.soak_time, now, drifts))
@@ -79,6 +80,7 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
     failed = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
     passed = {(each.scope, each.name) for each in recorded_evidence(state) if each.result is AttestationResult.PASS}
     result, commands = f"--result pass --expect-revision {state.settled.source_commit[:12]}", []
+    advice: list[str] = []
     for scope, name in sorted((scope, name) for scope, names in state.declared.items() for name in names):
         if (scope_label(scope), name) in passed - failed or (failed and (scope_label(scope), name) not in failed):
             continue
@@ -88,7 +90,11 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {result}`")
         else:
             commands.append(driver_retest_commands(source, scope))
-    return f"once the tests pass, run {enumerated(dict.fromkeys(commands))}"
+            advice += (
+                rerun_advice(scope, each) for each in document_reports([name], state.unit_attestations.get(scope))
+            )
+    notes = "".join(f" ({note})" for note in dict.fromkeys(advice) if note)
+    return f"once the tests pass, run {enumerated(dict.fromkeys(commands))}{notes}"
 
 
 def _missing_soak_time(

@@ -7,19 +7,22 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from nyl.core.clock import Instant
+from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import AttestationReport, Result
 from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import attestation_reports, environment_names
+from nyl.engine.rules.attestations import document_reports, environment_names
 from nyl.engine.rules.drift import DRIFTED
 from nyl.state.model import snapshot as snapshots
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
     AttestationResult,
+    Attestations,
     Subject,
     declared_names,
+    document_for,
     receipt_subject,
     results_for,
 )
@@ -274,16 +277,19 @@ class SettledState:
         return _declared(self.record, documents)
 
     @cached_property
-    def results(self) -> Mapping[str, Mapping[str, Attestation]]:
-        """The last results before the state's end, by scope like `declared`. They can include undeclared names."""
+    def unit_attestations(self) -> Mapping[str, Attestations]:
+        """The units' last attestation documents before the state's end."""
         reader = self._states.reader
         by_role = reader.files(self._lifetime[-1], self.record.ownership)
         files, observed_files = by_role[FileRole.ATTESTATIONS], by_role[FileRole.OBSERVED]
         observed = reader.read_many(codec.OBSERVED_UNIT, {unit: observed_files[unit] for unit in files})
-        results = {
-            unit: results_for(stored, receipt_subject(observed[unit]))
-            for unit, stored in reader.read_many(codec.ATTESTATIONS, files).items()
-        }
+        stored = reader.read_many(codec.ATTESTATIONS, files)
+        return {unit: each for unit, each in stored.items() if document_for(each, receipt_subject(observed[unit]))}
+
+    @cached_property
+    def results(self) -> Mapping[str, Mapping[str, Attestation]]:
+        """The last results before the state's end, by scope like `declared`. They can include undeclared names."""
+        results = {unit: document.results for unit, document in self.unit_attestations.items()}
         results[ENVIRONMENT_SCOPE] = self._environment_results()
         return {scope: by_name for scope, by_name in results.items() if by_name}
 
@@ -297,7 +303,8 @@ class SettledState:
             for failure in (failure for failure in failures if failure.scope == scope):
                 if failure.name not in results or results[failure.name].at <= failure.attestation.at:
                     results[failure.name] = failure.attestation
-            reports[scope] = attestation_reports(dict.fromkeys((*self.declared.get(scope, ()), *results)), results)
+            document = replace(self.unit_attestations.get(scope, Attestations(Subject(), {})), results=results)
+            reports[scope] = document_reports(dict.fromkeys((*self.declared.get(scope, ()), *results)), document)
         return reports
 
     def _drifted_since(self, revision: Revision) -> Instant | None:

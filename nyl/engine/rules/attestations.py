@@ -1,12 +1,16 @@
 """Derive the status of attestations, merge new results, and decide whether an environment is settled."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.rules.drift import observation_of
+from nyl.engine.rules.execution_key import followed_run
 from nyl.project import resources
+from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
@@ -14,27 +18,132 @@ from nyl.state.model.attestations import (
     Attestations,
     Subject,
     declared_names,
+    document_for,
     receipt_subject,
     receipts_digest,
     results_for,
 )
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import Data, EnvironmentRecord, ObservationType, ObservedUnit, Settled
+from nyl.state.model.documents import Data, DesiredUnit, EnvironmentRecord, ObservationType, ObservedUnit, Settled
 from nyl.state.model.snapshot import StateSnapshot
+
+
+class Dependencies(Struct, frozen=True):
+    """The units that a unit depends on."""
+
+    units: Collection[str] = ()
+    """Its direct dependencies in the same environment."""
+    foreign_runs: Mapping[str, str] = {}
+    """Its direct dependencies in other environments, and theirs there -> the run that last executed each."""
+    attests: bool = False
+    """Whether it declares attestations."""
+
+
+class UnitAttestations(Struct, frozen=True):
+    """Derives the attestations that apply once `checkpoints` are recorded in `snapshot`.
+
+    A pass describes the system that was tested, so it is removed when a direct or indirect dependency executes after
+    it. A `fail` remains. The order of executions follows from the state and the takeovers, not from runners' clocks.
+    """
+
+    snapshot: StateSnapshot
+    checkpoints: Mapping[str, Checkpoint]
+    dead_runs: Sequence[str] = ()
+    """The runs whose checkpoints are imported, oldest first. The other checkpoints are newer."""
+    declared: Mapping[str, Dependencies] = {}
+    """The dependencies of the resolved units. For other units, the recorded ones are used."""
+    dropped: Collection[str] = ()
+    """The units whose records are deleted."""
+
+    def changes(self) -> dict[str, Attestations | None]:
+        """Return the documents to write, by unit. None deletes those of a replaced receipt."""
+        stored = self.snapshot.attestations
+        units = {*stored, *self.checkpoints, *self.declared} - {ENVIRONMENT_SCOPE}
+        after = {unit: self.of(unit) for unit in sorted(units)}
+        # A run that changes nothing else must not write a commit to delete a document that no longer counts.
+        return {
+            unit: document
+            for unit, document in after.items()
+            if document != stored.get(unit) and (document or self._rank(unit) >= 0)
+        }
+
+    def of(self, unit: str) -> Attestations | None:
+        """Return the attestations of a unit's latest receipt."""
+        observed = self._observed(unit)
+        subject, document = receipt_subject(observed), self.snapshot.attestations.get(unit)
+        if unit in self.checkpoints:
+            document = after_checkpoint(document, self.checkpoints[unit])
+        document = document_for(document, subject)
+        if subject is None or not (document or self.declared.get(unit, Dependencies()).attests):
+            return None
+        upstream = _upstream(unit, lambda name: self._dependencies(name).units)
+        foreign = {name: run for each in upstream for name, run in self._dependencies(each).foreign_runs.items()}
+        if document is None:
+            # A pass that `nyl attest` adds later must not be outdated by the runs that are known now.
+            return Attestations(subject, {}, foreign_runs=foreign) if foreign else None
+        later = [name for name in upstream if self._ran_after(name, unit)]
+        if self._rank(unit) < len(self.dead_runs):
+            later += _unknown_runs(foreign, document, observed)
+        document = replace(document, foreign_runs={**document.foreign_runs, **foreign})
+        return _without_passes(document, later[0]) if later else document
+
+    def _observed(self, unit: str) -> ObservedUnit | None:
+        checkpoint = self.checkpoints.get(unit)
+        if checkpoint is not None and not checkpoint.removed:
+            return checkpoint.observed
+        return None if unit in self.dropped else self.snapshot.observed.get(unit)
+
+    def _dependencies(self, unit: str) -> Dependencies:
+        return self.declared.get(unit) or Dependencies(_recorded_dependencies(self.snapshot.desired.get(unit)))
+
+    def _rank(self, unit: str) -> int:
+        """Order receipts: the stored ones come first, then those of each dead run, and then this run's."""
+        subject = receipt_subject(self._observed(unit))
+        if subject is None or subject == receipt_subject(self.snapshot.observed.get(unit)):
+            return -1
+        return self.dead_runs.index(subject.run) if subject.run in self.dead_runs else len(self.dead_runs)
+
+    def _ran_after(self, dependency: str, unit: str) -> bool:
+        own, theirs = receipt_subject(self._observed(unit)), receipt_subject(self._observed(dependency))
+        if own and theirs and self._rank(unit) >= 0 and own.run in set(self.snapshot.evidence):
+            # `recover --accept` adopts a result after other runs were recorded. Only the run IDs order them.
+            return str(theirs.run) > str(own.run)
+        return self._rank(dependency) > self._rank(unit)
+
+
+def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
+    """Return the run that last executed a stored unit and each of its dependencies there, by `environment/unit`."""
+    upstream = _upstream(unit, lambda name: _recorded_dependencies(snapshot.desired.get(name)))
+    observed = {name: snapshot.observed[name] for name in upstream if name in snapshot.observed}
+    runs = {name: run for name, document in observed.items() if (run := followed_run(document.receipt))}
+    return {str(UnitAddress(name, snapshot.environment)): run for name, run in runs.items()}
 
 
 def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
     """Return the status of a stored unit's attestations, for display."""
     desired = snapshot.desired.get(unit)
-    results = results_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
-    declared = declared_reports(desired.spec, results) if desired else ()
+    document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
+    declared = declared_reports(desired.spec, document) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
-def declared_reports(spec: Data, results: Mapping[str, Attestation]) -> tuple[AttestationReport, ...]:
-    """Return the status of the attestations that a unit's spec declares."""
+def declared_reports(spec: Data, document: Attestations | None) -> tuple[AttestationReport, ...]:
+    """Return the status of the attestations that a unit's spec declares. `document` is about its receipt."""
     names = declared_names(spec)
-    return attestation_reports(names, results, declared_names(spec, external=True)) if names else ()
+    return document_reports(names, document, declared_names(spec, external=True)) if names else ()
+
+
+def document_reports(
+    names: Iterable[str], document: Attestations | None, external: Collection[str] = ()
+) -> tuple[AttestationReport, ...]:
+    """Like `attestation_reports`, and name the dependency that made a pass pending."""
+    results, outdated = (document.results, document.outdated) if document else ({}, {})
+    return tuple(
+        replace(report, reason=f"{outdated[report.name]} ran after its pass", outdated_by=outdated[report.name])
+        if report.status is AttestationStatus.PENDING and report.name in outdated
+        else report
+        for report in attestation_reports(names, results, external)
+    )
 
 
 def attestation_reports(
@@ -79,6 +188,35 @@ def driver_retest_commands(environment: str, unit: str) -> str:
     return f"`nyl verify -e {environment}`, or `{reapply}` if only an execution reports it"
 
 
+def pending_clause(report: AttestationReport) -> str:
+    """Return the end of a sentence about a pending attestation."""
+    return f"is pending because {report.reason}" if report.outdated_by else "is pending"
+
+
+def rerun_advice(unit: str, report: AttestationReport) -> str:
+    """Suggest `rerun: true` if a dependency made a driver's pass pending, or return ""."""
+    if not report.outdated_by or report.external:
+        return ""
+    return f"to run {unit} after every execution of {report.outdated_by}, add it to `spec.dependsOn` with `rerun: true`"
+
+
+def describe_unmet(report: AttestationReport, producer: UnitAddress) -> str:
+    """Describe a producer's attestation that a consumer requires and that has not passed."""
+    status = "failed" if report.status is AttestationStatus.FAIL else pending_clause(report)
+    return f"attestation {report.name} of {producer} {status}"
+
+
+def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: str) -> str:
+    """Return how to record a pass that a consumer in `environment` requires."""
+    option = f"-e {producer.environment or environment}"
+    repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
+    if report.external:
+        command = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
+        return f"{repair}record a pass with `{command}`"
+    retest = f"{repair}record a pass with {driver_retest_commands(producer.environment or environment, producer.unit)}"
+    return f"{retest} ({advice})" if (advice := rerun_advice(str(producer), report)) else retest
+
+
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
     """Return the document that adds `new` to a subject's results, or None if all are already recorded.
 
@@ -88,7 +226,9 @@ def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[st
     changed = {name: entry for name, entry in new.items() if name not in known or known[name].result != entry.result}
     if not changed:
         return None
-    return Attestations(subject, dict(sorted({**known, **changed}.items())), stored.extra if stored and known else {})
+    document = document_for(stored, subject) or Attestations(subject, {})
+    outdated = {name: dependency for name, dependency in document.outdated.items() if name not in changed}
+    return replace(document, results=dict(sorted({**known, **changed}.items())), outdated=outdated)
 
 
 def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attestation]:
@@ -99,18 +239,14 @@ def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attest
 def checkpoint_changes(
     snapshot: StateSnapshot, checkpoints: Mapping[str, Checkpoint]
 ) -> dict[str, Attestations | None]:
-    """Return the attestations to write with the checkpoints, by unit. None deletes those of a replaced receipt."""
-    stored = snapshot.attestations
-    after = {
-        unit: after_checkpoint(stored.get(unit), result) for unit, result in checkpoints.items() if not result.removed
-    }
-    return {unit: document for unit, document in after.items() if document != stored.get(unit)}
+    """Return the attestations to write with checkpoints that are recorded outside a run, by unit."""
+    return UnitAttestations(snapshot, checkpoints).changes()
 
 
 def after_checkpoint(stored: Attestations | None, checkpoint: Checkpoint) -> Attestations | None:
     """Return the attestations of a checkpoint's receipt. Stored ones take precedence, because they are newer."""
     subject = receipt_subject(checkpoint.observed)
-    return next((document for document in (stored, checkpoint.attestations) if results_for(document, subject)), None)
+    return document_for(stored, subject) or document_for(checkpoint.attestations, subject)
 
 
 def attestations_data(reports: Iterable[AttestationReport]) -> dict[str, dict[str, str]]:
@@ -153,6 +289,39 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
         or (record.settled != stored.settled and (writes or record.settled is not None))
         or record.applied_promotion_sequence != stored.applied_promotion_sequence
     )
+
+
+def _upstream(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> list[str]:
+    """Return a unit and its direct and indirect dependencies, nearest first."""
+    found, seen = [unit], {unit}
+    for name in found:  # the list grows during the loop
+        new = sorted(set(dependencies_of(name)) - seen)
+        seen.update(new)
+        found += new
+    return found
+
+
+def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
+    """Return the units of the same environment that a desired document refers to or depends on."""
+    if document is None:
+        return set()
+    entries = ({"unit": entry} if isinstance(entry, str) else entry for entry in document.spec.get("dependsOn", ()))
+    producers = [(entry["unit"], entry.get("environment")) for entry in entries]
+    producers += [(origin.unit, origin.environment) for origin in document.provenance.values()]
+    return {unit for unit, environment in producers if environment in (None, document.unit.environment)}
+
+
+def _unknown_runs(foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None) -> list[str]:
+    """Return the dependencies in other environments whose runs are new. Names may have changed, so runs decide."""
+    followed = observed.receipt.dependency_runs if observed and observed.receipt else None
+    known = {*document.foreign_runs.values(), *(followed or {}).values()}
+    return [name for name, run in foreign.items() if run not in known]
+
+
+def _without_passes(document: Attestations, dependency: str) -> Attestations:
+    passed = [name for name, entry in document.results.items() if entry.result is AttestationResult.PASS]
+    results = {name: entry for name, entry in document.results.items() if name not in passed}
+    return replace(document, results=results, outdated={**document.outdated, **dict.fromkeys(passed, dependency)})
 
 
 def _report(name: str, recorded: Attestation | None, *, external: bool) -> AttestationReport:

@@ -46,6 +46,10 @@ class Attestations(Document, frozen=True):
     subject: Subject
     results: Mapping[str, Attestation]
     extra: Data = {}
+    outdated: Mapping[str, str] = {}
+    """Name of a pass that was removed from `results` -> the dependency that executed after it."""
+    foreign_runs: Mapping[str, str] = {}
+    """Direct or indirect dependency in another environment -> its latest run that `results` take into account."""
 
 
 def declared_names(spec: Data, *, external: bool | None = None) -> tuple[str, ...]:
@@ -71,6 +75,12 @@ def receipts_digest(observed: Mapping[str, ObservedUnit], ownership: tuple[str, 
     return digest(rows)
 
 
+def document_for(stored: Attestations | None, subject: Subject | None) -> Attestations | None:
+    """Return a stored document if it is about the subject. Results for another subject never count."""
+    return stored if stored is not None and stored.subject == subject else None
+
+
 def results_for(stored: Attestations | None, subject: Subject | None) -> Mapping[str, Attestation]:
-    """Return the results that count for a subject. Results for another subject never do."""
-    return stored.results if stored is not None and stored.subject == subject else {}
+    """Return the results that count for a subject."""
+    document = document_for(stored, subject)
+    return document.results if document else {}

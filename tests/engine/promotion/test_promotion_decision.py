@@ -31,6 +31,7 @@ def state(result: str, position: int = 0, until: Instant = NOW, ended_at: Instan
         desired_commit=f"d{position}",
         position=position,
         declared={} if result == "undeclared" else {"web": ("smoke",)},
+        unit_attestations={},
         results={"web": results},
         ended_at=ended_at,
         soaked_until=lambda _now: ended_at or until,
