@@ -141,6 +141,8 @@ class AttestationReport(Struct, frozen=True):
     url: str = ""
     external: bool = False
     """Whether `nyl attest` records it instead of a driver."""
+    outdated_by: str = ""
+    """The dependency whose execution made a pass pending."""
 
 
 class Preview(Struct, frozen=True):

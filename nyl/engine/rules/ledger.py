@@ -13,13 +13,12 @@ from msgspec import Struct, field
 from nyl.core.diagnostics import Problems
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import has_attempt, without_void_attempts
-from nyl.engine.rules.attestations import after_checkpoint
+from nyl.engine.rules.attestations import Dependencies, UnitAttestations
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import abandon_command, after_removal, is_permitted
-from nyl.engine.rules.takeover import Takeover, inherited_entries, runs_needed
+from nyl.engine.rules.takeover import Takeover, inherited_entries, runs_needed, sort_runs
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, UnitAddress, moved_from
-from nyl.state.model.attestations import Attestation, receipt_subject, results_for
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import ConditionState, Data, DesiredUnit, Hold, LifecycleState, ObservedUnit, Provenance
 from nyl.state.model.snapshot import Consumption, Renaming, RunRef, StateSnapshot, Transition, former_names
@@ -78,6 +77,8 @@ class Ledger(Struct, dict=True):
     """Unit -> why the change planned in this run exceeds its limit."""
     stopped_plans: dict[str, Planned] = {}
     """Unit -> the plan that this run made and was not allowed to apply."""
+    dependencies: dict[str, Dependencies] = {}
+    """The declared dependencies of the units that have been resolved."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -137,12 +138,12 @@ class Ledger(Struct, dict=True):
         result = self.results.get(unit) or Checkpoint(observed)
         self.results[unit] = replace(result, observed=replace(observed, condition=None))
 
-    def attestations_of(self, unit: str) -> Mapping[str, Attestation]:
-        """Return the attestation results of the unit's latest receipt."""
-        document = self.snapshot.attestations.get(unit)
-        if unit in self.results:
-            document = after_checkpoint(document, self.results[unit])
-        return results_for(document, receipt_subject(self.observed_of(unit))) if document else {}
+    @property
+    def attestations(self) -> UnitAttestations:
+        """The attestations of the units' latest receipts."""
+        return UnitAttestations(
+            self.snapshot, self.results, sort_runs(self.takeover.runs), self.dependencies, self.dropped
+        )
 
     def is_held(self, unit: str) -> bool:
         """Return whether a hold, recorded or sent to this run, freezes the unit."""

@@ -15,7 +15,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
-from nyl.engine.rules.attestations import checkpoint_changes, needs_write, settle
+from nyl.engine.rules.attestations import needs_write, settle
 from nyl.engine.rules.decision import DecisionStatus, without_sensitive_values
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.drift import outdated_observations
@@ -347,7 +347,7 @@ def ledger_transition(
         desired=desired,
         observed=observed,
         artifacts=new_artifacts(kept),
-        attestations=checkpoint_changes(ledger.snapshot, kept),
+        attestations=ledger.attestations.changes(),
         announces=bool(ledger.takeover.breaks),
         consumes=consumed_refs(ledger, facts.run),
     )

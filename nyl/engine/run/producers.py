@@ -3,7 +3,7 @@
 Implements "Multi-environment runs" in the Runs reference.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from msgspec import Struct
@@ -11,14 +11,17 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
+from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, stored_artifact
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.attempts import has_attempt
+from nyl.engine.rules.attestations import Dependencies, upstream_runs
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
-from nyl.state.model.attestations import Attestation, Attestations, declared_names, receipt_subject, results_for
+from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.state.model.snapshot import StateSnapshot, former_names
 from nyl.state.store import StateStore
@@ -37,9 +40,11 @@ class ProducerReceipt(Struct, frozen=True):
     receipt: Receipt
     provenance: Provenance
     artifact: ArtifactReader
-    attestations: Mapping[str, Attestation] = {}
+    attestations: Attestations | None = None
     declared: tuple[str, ...] = ()
     """The attestations that the stored unit declares, if it belongs to another environment."""
+    upstream_runs: Mapping[str, str] = {}
+    """The runs that last executed it and its dependencies, if it belongs to another environment."""
 
     def value(self, reference: Reference) -> Any:
         """Return a reference's value. Raises NYL-VALUE-UNRESOLVED if the receipt does not contain it."""
@@ -113,8 +118,15 @@ def recorded_producer_receipt(
         environment=address.environment,
         observed_commit=observed_commit,
     )
-    results = results_for(attestations, receipt_subject(observed))
-    return ProducerReceipt(receipt, provenance, artifact, results, declared_names(desired.spec))
+    document = document_for(attestations, receipt_subject(observed))
+    return ProducerReceipt(receipt, provenance, artifact, document, declared_names(desired.spec))
+
+
+def dependencies_of(unit: CheckedUnit, producers: Iterable[ProducerReceipt | Unavailable]) -> Dependencies:
+    """Return a unit's dependencies, with the runs of those in other environments that can be read now."""
+    available = (producer for producer in producers if isinstance(producer, ProducerReceipt))
+    runs = {name: run for producer in available for name, run in producer.upstream_runs.items()}
+    return Dependencies(unit.needs, runs, attests=bool(declared_names(unit.rendered.spec)))
 
 
 class ForeignProducers(Struct):
@@ -138,7 +150,7 @@ class ForeignProducers(Struct):
             return found
         store, snapshot = found
         stored = self._stored_name(snapshot, address.unit)
-        return recorded_producer_receipt(
+        producer = recorded_producer_receipt(
             address,
             snapshot.desired.get(stored),
             snapshot.observed.get(stored),
@@ -146,6 +158,9 @@ class ForeignProducers(Struct):
             lambda _, artifact: stored_artifact(store)(snapshot, stored, artifact),
             snapshot.attestations.get(stored),
         )
+        if isinstance(producer, Unavailable):
+            return producer
+        return replace(producer, upstream_runs=upstream_runs(snapshot, stored))
 
     def _stored_name(self, state: StateSnapshot, unit: str) -> str:
         """Return a producer's stored name, which differs while only one environment has seen a rename."""

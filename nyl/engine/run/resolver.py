@@ -15,12 +15,12 @@ from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.core.yaml.scalars import exceeded_limit
 from nyl.engine.model.references import dependents_of, substitute
-from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.engine.model.results import AttestationStatus
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
 from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.attempts import attempts_of
-from nyl.engine.rules.attestations import attestation_reports, driver_retest_commands
+from nyl.engine.rules.attestations import describe_unmet, document_reports, unmet_remedy
 from nyl.engine.rules.decision import (
     Candidate,
     Decision,
@@ -42,7 +42,7 @@ from nyl.engine.rules.execution_key import with_dependency_keys, with_dependency
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.reviewed_plan import ReviewDecision
-from nyl.engine.run.producers import ProducerReceipt, Unavailable
+from nyl.engine.run.producers import ProducerReceipt, Unavailable, dependencies_of
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, LifecycleState, Provenance
 from nyl.units.driver import RecoveryPolicy
@@ -241,6 +241,7 @@ class Resolver:
 
     def _resolve(self, unit: CheckedUnit) -> Resolution:
         producers = self._producers(unit)
+        self.ledger.dependencies[unit.name] = dependencies_of(unit, producers.values())
         self._awaited[unit.name] = {
             need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
         }
@@ -426,9 +427,8 @@ class Resolver:
         observed = self.ledger.observed_of(name)
         provenance = self.ledger.provenance_of(name)
         if decision.readable and observed is not None and observed.receipt is not None and provenance is not None:
-            return ProducerReceipt(
-                observed.receipt, provenance, self.ledger.artifact, self.ledger.attestations_of(name)
-            )
+            attestations = self.ledger.attestations.of(name)
+            return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact, attestations)
         again = decision.status is DecisionStatus.READY and (decision.drifted or decision.repaired or decision.forced)
         return Unavailable(f"{name} {'must run again first' if again else _UNAVAILABLE_REASONS[decision.status]}")
 
@@ -460,15 +460,15 @@ def _require_attestations(
     if not names:
         return Unavailable(f"{address} declares no attestations")
     external = {name for requirement in requirements for name in requirement.external}
-    reports = attestation_reports(sorted(names), producer.attestations, external)
+    reports = document_reports(sorted(names), producer.attestations, external)
     unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
     if not unmet:
         return producer
     warnings = tuple(
         Diagnostic(
             Code.ATTESTATION_FAILING if report.status is AttestationStatus.FAIL else Code.ATTESTATION_PENDING,
-            f"unit {consumer.name} is blocked: {_describe(report, address)}",
-            f"{_remedy(report, address, environment)}, then run `nyl reconcile -e {environment}`",
+            f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
+            f"{unmet_remedy(report, address, environment)}, then run `nyl reconcile -e {environment}`",
             Severity.WARNING,
             environment,
             consumer.name,
@@ -476,18 +476,4 @@ def _require_attestations(
         )
         for report in unmet
     )
-    return Unavailable("; ".join(_describe(report, address) for report in unmet), warnings)
-
-
-def _describe(report: AttestationReport, producer: UnitAddress) -> str:
-    status = "failed" if report.status is AttestationStatus.FAIL else "is pending"
-    return f"attestation {report.name} of {producer} {status}"
-
-
-def _remedy(report: AttestationReport, producer: UnitAddress, environment: str) -> str:
-    option = f"-e {producer.environment or environment}"
-    repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
-    if report.external:
-        command = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
-        return f"{repair}record a pass with `{command}`"
-    return f"{repair}record a pass with {driver_retest_commands(producer.environment or environment, producer.unit)}"
+    return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
