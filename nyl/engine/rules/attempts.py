@@ -64,17 +64,25 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
     """Return the producers that a unit's resources may use: those of its last success and of every later attempt."""
     if not may_exist(document, observed):
         return ()
-    producers = [*attempts_of(document, observed).producers, *_declared_producers(document)]
+    producers = [*attempts_of(document, observed).producers, *declared_producers(document)]
     if observed is not None and observed.receipt is not None and last_success(document, observed) is None:
         cited = observed.receipt.provenance.values()
         producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in cited]
     return tuple(dict.fromkeys(producers))
 
 
+def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
+    """Yield the producers of one document's references and `dependsOn`."""
+    for origin in document.provenance.values():
+        yield Producer(origin.unit, origin.environment, origin.uid)
+    for entry in document.spec.get("dependsOn", ()):
+        yield Producer(entry) if isinstance(entry, str) else Producer(entry["unit"], entry.get("environment"))
+
+
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with what may exist of `previous`."""
     attempts = _following(observed.receipt if observed else None, started=True)
-    producers = document.attempts.producers if document.attempts else tuple(_declared_producers(document))
+    producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
         differs = any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
         attempts = replace(
@@ -178,10 +186,3 @@ def _only_refused(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     if observed is None or observed.condition is None or observed.receipt or observed.claims:
         return False
     return observed.condition.category == FailureCategory.OWNERSHIP and document.claims == {}
-
-
-def _declared_producers(document: DesiredUnit) -> Iterator[Producer]:
-    for origin in document.provenance.values():
-        yield Producer(origin.unit, origin.environment, origin.uid)
-    for entry in document.spec.get("dependsOn", ()):
-        yield Producer(entry) if isinstance(entry, str) else Producer(entry["unit"], entry.get("environment"))

@@ -7,6 +7,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus
+from nyl.engine.rules.attempts import declared_producers
 from nyl.engine.rules.drift import observation_of
 from nyl.engine.rules.execution_key import followed_run
 from nyl.project import resources
@@ -305,10 +306,8 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
     """Return the units of the same environment that a desired document refers to or depends on."""
     if document is None:
         return set()
-    entries = ({"unit": entry} if isinstance(entry, str) else entry for entry in document.spec.get("dependsOn", ()))
-    producers = [(entry["unit"], entry.get("environment")) for entry in entries]
-    producers += [(origin.unit, origin.environment) for origin in document.provenance.values()]
-    return {unit for unit, environment in producers if environment in (None, document.unit.environment)}
+    own = (None, document.unit.environment)
+    return {producer.unit for producer in declared_producers(document) if producer.environment in own}
 
 
 def _unknown_runs(foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None) -> list[str]:
