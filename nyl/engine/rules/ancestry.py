@@ -4,19 +4,23 @@
 branch, which may not be deployed yet.
 """
 
-from collections.abc import Mapping, Set
+from collections.abc import Iterator, Mapping, Set
 from enum import Enum, StrEnum, auto
-from typing import Protocol
+from typing import Any, Protocol
 
 from msgspec import Struct
 
+from nyl.core.canonical import canonical_json
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.pointers import field_path, join
 from nyl.core.text import enumerated
 from nyl.engine.rules.lifecycle import Kind
 
 WAITS_FOR_TIP = "waits for the run of the newer commit"
 """Part of every reason for which a unit is left to the tip's run."""
+
+_ABSENT = object()
 
 
 class Follows(Enum):
@@ -59,12 +63,22 @@ class History(Protocol):
         """Whether the source commit's branch has deployed commits that the source commit does not contain."""
 
 
+class UnitVersion(Struct, frozen=True):
+    """A unit's own inputs: its unresolved spec without neutral fields, and its files. Empty if it does not exist."""
+
+    spec: Mapping[str, Any] = {}
+    files: Mapping[tuple[str, str], tuple[str, bool]] = {}
+    """Each file's digest and executable bit, by source field and path."""
+
+
 class Execution(Struct, frozen=True):
     """A unit that would run, and whether its own inputs equal those of its receipt."""
 
     kind: Kind
     unchanged_at_source: bool
     unchanged_at_tip: bool
+    reverted: tuple[str, ...] = ()
+    """The files and fields that the run would change, and that the tip has in their deployed version."""
 
 
 class PendingWork(Struct, frozen=True):
@@ -116,6 +130,8 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     for name, unit in work.executions.items():
         if tip.kinds.get(name) != unit.kind:
             undone.append(f"no longer declares {name}")
+        elif unit.reverted:
+            undone.append(f"reverts the change to {name} ({enumerated(unit.reverted, 3)})")
         elif unit.unchanged_at_tip and not unit.unchanged_at_source:
             undone.append(f"reverts the change to {name}")
     for name, kind in work.deletions.items():
@@ -126,6 +142,20 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
         elif name in tip.retained:
             undone.append(f"retains {name}")
     return undone + [f"renames {new} back to {old}" for old, new in work.renames.items() if old in tip.kinds]
+
+
+def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
+    """Return the files and fields that changed between two versions, and that `other` has as they were before.
+
+    Absence counts as a version, so this includes a file that was added and that `other` lacks.
+    """
+    files = (
+        key[1]
+        for key in sorted({*before.files, *after.files})
+        if after.files.get(key) != before.files.get(key) == other.files.get(key)
+    )
+    fields = (field_path(pointer, "spec") for pointer in _missing_fields(before.spec, after.spec, other.spec, ""))
+    return (*files, *fields)
 
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
@@ -141,6 +171,33 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
     """Build the warning for destructive work that is left to the tip's run."""
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, _run_tip(environment), Severity.WARNING, environment, unit)
+
+
+def _missing_fields(before: object, after: object, other: object, pointer: str) -> Iterator[str]:
+    if _is_same(before, after):
+        return
+    old, new, others = map(_members, (before, after, other))
+    if old is not None and new is not None and others is not None and (old or new):
+        for key in sorted({*old, *new}):
+            was, became, is_now = (members.get(key, _ABSENT) for members in (old, new, others))
+            yield from _missing_fields(was, became, is_now, join(pointer, key))
+    elif _is_same(before, other):
+        yield pointer
+
+
+def _members(value: object) -> Mapping[str, object] | None:
+    """Return the members of a mapping, a list or an absent value, or None for a scalar."""
+    if isinstance(value, list):
+        return {str(index): item for index, item in enumerate(value)}
+    if isinstance(value, Mapping):
+        return value
+    return {} if value is _ABSENT else None
+
+
+def _is_same(value: object, other: object) -> bool:
+    if value is _ABSENT or other is _ABSENT:
+        return value is other
+    return canonical_json(value) == canonical_json(other)  # as in execution keys, 1 equals 1.0 but not true
 
 
 def _run_tip(environment: str) -> str:

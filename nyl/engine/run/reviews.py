@@ -26,13 +26,15 @@ from nyl.engine.rules.ancestry import (
     Execution,
     PendingWork,
     TipUnits,
+    UnitVersion,
+    missing_changes,
     superseded_error,
     tip_warning,
     undone_work,
 )
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain, key_for_receipt
 from nyl.engine.rules.declarations import RecordedKinds
-from nyl.engine.rules.execution_key import dependency_keys, execution_key, with_dependency_keys
+from nyl.engine.rules.execution_key import dependency_keys, execution_key, keyed_spec, with_dependency_keys
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_permitted
 from nyl.engine.rules.reviewed_plan import (
@@ -51,7 +53,7 @@ from nyl.engine.run.teardowns import LifecycleWork
 from nyl.git.objects import ObjectReader
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit
-from nyl.units.driver import Capability
+from nyl.units.driver import Capability, Driver
 
 _RUNS = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
@@ -72,6 +74,11 @@ class OwnInputs(Struct, frozen=True):
         inputs = self.inputs(unit, completion.spec)
         assert inputs is not None
         return completion.spec, replace(inputs, fingerprint=completion.fingerprint or inputs.fingerprint)
+
+    def version(self, name: str) -> UnitVersion:
+        """Return a unit's spec and files."""
+        unit = self.prepared.units[name]
+        return _version(unit.driver, unit.rendered.spec, self.prepared.inputs[name].record)
 
     def has_fingerprint(self, unit: CheckedUnit) -> bool:
         """Return whether some of a unit's inputs are known only after its references are resolved."""
@@ -137,12 +144,8 @@ class NewerTip:
         except NylError as error:
             self._error = error
             return
-        own = self._own
         work = PendingWork(
-            {
-                name: Execution(own.prepared.kinds[name], self._is_deployed(own, name), self._is_deployed(tip, name))
-                for name in executions
-            },
+            {name: self._execution(name, tip) for name in executions},
             {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()},
             self._ledger.renames,
         )
@@ -219,6 +222,23 @@ class NewerTip:
             return True
         producers = {reference.producer for reference in unit.references}
         return any(self._differs(UnitAddress(each.unit, each.environment or environment)) for each in producers)
+
+    def _execution(self, name: str, tip: OwnInputs | None) -> Execution:
+        kind, reverted = self._own.prepared.kinds[name], tuple[str, ...]()
+        deployed = self._deployed_version(name)
+        if tip is not None and tip.prepared.kinds.get(name) == kind and deployed is not None:
+            reverted = missing_changes(deployed, self._own.version(name), tip.version(name))
+        return Execution(kind, self._is_deployed(self._own, name), self._is_deployed(tip, name), reverted)
+
+    def _deployed_version(self, name: str) -> UnitVersion | None:
+        """Return the version of a unit's receipt, or None if a later attempt has replaced its desired document."""
+        observed, recorded = self._ledger.observed_of(name), self._ledger.desired_of(name)
+        if not (observed and observed.receipt and recorded):
+            return UnitVersion()
+        driver = self._own.prepared.units[name].driver
+        if recorded.execution_key != observed.receipt.execution_key or recorded.unit.kind != driver.kind:
+            return None
+        return _version(driver, recorded.spec, recorded.inputs)
 
     def _is_deployed(self, own: OwnInputs | None, name: str) -> bool:
         """Return whether a unit would have its receipt's execution key if its producers had not changed."""
@@ -322,6 +342,11 @@ def check_tip(
     tip = NewerTip(invocation, own, ledger, slots, commit)
     tip.check(executions, deletions, teardowns)
     return tip
+
+
+def _version(driver: Driver, spec: Mapping[str, Any], inputs: InputRecord) -> UnitVersion:
+    files = {(file.source, file.path): (file.digest, file.executable) for file in inputs.files if not file.unused}
+    return UnitVersion(keyed_spec(driver, spec, inputs.sources), files)
 
 
 def _former_names(prepared: PreparedEnvironment) -> set[str]:

@@ -59,6 +59,24 @@ def test_a_reverted_commit_changes_nothing(world: World, change) -> None:
     assert (world.ran(), world.state()) == ([], before)
 
 
+@pytest.mark.parametrize("is_deployed", [True, False])
+def test_a_reverted_file_stops_a_job_although_the_tip_adds_another(world: World, is_deployed: bool) -> None:
+    world.unit("schema", files=["sql/*"]).write("sql/1-create", "create").commit()
+    if is_deployed:
+        world.reconcile()
+    older = world.forget().write("sql/2-drop", "drop").commit()
+    world.remove("sql/2-drop").write("sql/3-index", "index").commit()
+    assert "schema (sql/2-drop)" in _late(world, older, exits=1).diagnostics[0]["message"]
+    assert world.ran() == []
+    assert world.reconcile().verdicts()["schema"] == "executed"
+
+
+def test_a_reverted_field_stops_a_job_although_the_tip_changes_another(world: World) -> None:
+    older = world.unit("cache", teardown=["true"], values={"flush": True}).commit()
+    world.unit("cache", teardown=["true"], values={"size": 2}).commit()
+    assert "cache (spec.values.flush)" in _late(world, older, exits=1).diagnostics[0]["message"]
+
+
 def test_newer_merges_do_not_stop_a_deployment(world: World) -> None:
     older = world.remove("units/cache.yaml").environment(values={"size": "large"}).commit()
     world.unit("queue").environment(values={"size": "huge"}).commit()
