@@ -243,18 +243,24 @@ def parse_commit(commit: str, content: bytes) -> CommitFacts:
 def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> str | None:
     """Write an unreferenced three-way merge. Return None on a conflict, or if Git is older than 2.38."""
     writer = CommitWriter(repository)
-
-    def spec(tree: str, *parents: str | Earlier) -> CommitSpec:
-        return CommitSpec(b"nyl: preview merge\n", _AUTHOR, 0, parents, tree=tree, is_temporary=True)
-
     # A shallow clone cannot find the merge base, so the three trees get a minimal history.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
     base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
-    _, *sides = writer.write([spec(base_tree), *(spec(tree, Earlier(0)) for tree in trees)])
+    _, *sides = writer.write([_preview(base_tree), *(_preview(tree, Earlier(0)) for tree in trees)])
     merged = repository.git("merge-tree", "--write-tree", *sides)
     if merged.code != 0:
         return None
-    return writer.write([spec(merged.stdout.decode().strip(), ours, theirs)])[0]
+    return writer.write([_preview(merged.stdout.decode().strip(), ours, theirs)])[0]
+
+
+def squash_commit(repository: Repository, commit: str, parent: str) -> str:
+    """Write an unreferenced commit that has the files of `commit` and follows `parent`."""
+    tree = repository.checked("rev-parse", f"{commit}^{{tree}}").decode().strip()
+    return CommitWriter(repository).write([_preview(tree, parent)])[0]
+
+
+def _preview(tree: str, *parents: str | Earlier) -> CommitSpec:
+    return CommitSpec(b"nyl: preview merge\n", _AUTHOR, 0, parents, tree=tree, is_temporary=True)
 
 
 def _cut_off(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:

@@ -158,8 +158,8 @@ def _plan_commit(
     before: str | None = None,
     warnings: Sequence[Diagnostic] = (),
 ) -> PushPlan:
-    """Plan a commit. With `before`, keep only the removals that were made since that commit."""
-    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit))))
+    """Plan a commit. With `before`, plan it as a squash onto that commit, and keep only the removals since then."""
+    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit, base=before))))
     sections = tuple(
         _with_own_removals(workspace, section, before) if before and section.source == commit else section
         for section in report.environments

@@ -46,6 +46,8 @@ class Proposal(Struct, frozen=True):
 
     commit: str
     branch: str | None = None
+    base: str | None = None
+    """The commit that it would be merged into, if that is not the tip of `branch`."""
 
 
 class SourceChoice(Struct, frozen=True):

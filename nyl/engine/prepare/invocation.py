@@ -225,8 +225,8 @@ def _source(
     snapshot: WorktreeSnapshot | None,
     requires_promotion: bool,
 ) -> Source:
-    if choice.proposal is not None and _follows(environment.source, choice.proposal.branch):
-        return Source(choice.proposal.commit, is_proposal=True)
+    if (proposal := choice.proposal) is not None and _follows(environment.source, proposal.branch):
+        return Source(proposal.commit, is_proposal=True, proposal=proposal)
     if snapshot is not None:
         return Source(snapshot.commit, snapshot=snapshot)
     if choice.override is None and environment.source.promotion_path is not None:

@@ -16,12 +16,13 @@ from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.pointers import field_path
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.model.requests import Proposal
 from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.inputs import UnitContents, UnitInputs
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs, inputs_of
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import fetch_nearby, is_ancestor, precedes
+from nyl.git.history import fetch_nearby, is_ancestor, precedes, squash_commit
 from nyl.git.remote.local import Offline
 from nyl.git.trees import TreeListing
 from nyl.git.worktree.status import WorktreeSnapshot
@@ -43,6 +44,8 @@ class Source(Struct, frozen=True):
     """Whether the commit is only previewed, for a pull request or a push."""
     promotion: PromotionRecord | None = None
     """The record that selected the commit."""
+    proposal: Proposal | None = None
+    """The request that selected the commit."""
 
     @property
     def revision(self) -> str:
@@ -86,6 +89,16 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
         if any("*" in pattern for pattern in environment.protected_refs or ()):
             remote.watch(_own_refs(remote, environment, source.commit))  # Refs without a glob are already watched.
     return source
+
+
+def as_squashed(workspace: Workspace, source: Source) -> str:
+    """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged."""
+    proposal = source.proposal
+    base = proposal.base if proposal else None
+    if base is None and proposal and proposal.branch:
+        ref = f"refs/heads/{proposal.branch}"
+        base = SourceRemote(workspace).tips(ref).get(ref)
+    return squash_commit(workspace.repository, source.commit, base) if base else source.commit
 
 
 def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:

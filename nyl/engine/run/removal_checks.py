@@ -14,7 +14,7 @@ from nyl.engine.prepare.declaration_checks import CommitFiles, documents_behind
 from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import confirm_reachable, decide_source, newer_tips
+from nyl.engine.prepare.sources import as_squashed, confirm_reachable, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.decision import forward_only_commit
 from nyl.engine.rules.declarations import Declaration, Lineage, RecordedKinds, decide_policy, follows_source, policy_of
@@ -47,10 +47,14 @@ def check_removals(
         for name, document in ledger.recorded.items()
         if owned.get(name) != (document.unit.api_version, document.unit.kind) and not ledger.is_held(name)
     ]
+    if not any(map(follows_source, leaving)):
+        return
     record = ledger.snapshot.environment_record
     deployed = record.source_commit if record else None
-    policies = deletion_policies(workspace, prepared.environment, prepared.source.commit, leaving, deployed)
-    if policies and prepared.source.override is not None and workspace.head not in (None, prepared.source.commit):
+    # A squash merge drops a Retain that only a branch's intermediate commits declare.
+    commit = as_squashed(workspace, prepared.source)
+    policies = deletion_policies(workspace, prepared.environment, commit, leaving, deployed)
+    if prepared.source.override is not None and workspace.head not in (None, prepared.source.commit):
         policies |= _retained_in_checkout(workspace, prepared.environment, leaving)
     for document in leaving:
         name = document.unit.name
