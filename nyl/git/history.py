@@ -72,10 +72,22 @@ def authors_by_trailer(repository: Repository, tips: Collection[str], trailer: s
     return {value: author for value, author in _formatted(repository, tips, fields, *options) if value}
 
 
-def commit_graph(repository: Repository, tip: str) -> dict[str, tuple[str, ...]]:
-    """Return the parents of each local commit that is reachable from `tip`, children first."""
-    lines = repository.checked("rev-list", "--topo-order", "--parents", tip, "--").decode().splitlines()
+def commit_graph(repository: Repository, tip: str, base: str | None = None) -> dict[str, tuple[str, ...]]:
+    """Return the parents of each local commit that is reachable from `tip` but not from `base`, children first."""
+    revisions = f"{base}..{tip}" if base else tip
+    lines = repository.checked("rev-list", "--topo-order", "--parents", revisions, "--").decode().splitlines()
     return {commit: tuple(parents) for commit, *parents in map(str.split, lines)}
+
+
+def recent_commits(remote: RefStore, tip: str, count: int) -> Iterator[str]:
+    """Yield up to `count` commits of a history, children first. A shallow clone is deepened only on demand."""
+    seen: set[str] = set()
+    for _ in deepening(remote, tip):
+        commits = [commit for commit in commit_graph(remote.repository, tip) if commit not in seen]
+        yield from commits[: count - len(seen)]
+        seen.update(commits)
+        if len(seen) >= count:
+            return
 
 
 def lacks_parents(repository: Repository, commits: Iterable[str]) -> bool:

@@ -1,7 +1,8 @@
 """Give units their checkouts, and load recorded units for teardown, verification and inspection.
 
 A checkout slot serves one unit at a time and is reset to a clean checkout for each. A recorded unit's templates are not
-rendered: its spec comes from the desired document, and its files from the recorded commits.
+rendered: its spec comes from the desired document, and its files from the recorded commits. If a rewritten history
+no longer has such a commit, one with the same inputs replaces it.
 """
 
 import os
@@ -9,8 +10,8 @@ import posixpath
 import queue
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
-from functools import cached_property
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property, partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
@@ -23,9 +24,11 @@ from nyl.core.text import enumerated
 from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs
 from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.unit_versions import SEARCH_DEPTH, UnitVersions
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.attributes import FilteredContents, FilteredFiles, UnavailableFile
+from nyl.git.history import recent_commits
 from nyl.git.objects import ObjectReader
 from nyl.git.partial_clones import hand_over
 from nyl.git.repository import Repository
@@ -34,9 +37,9 @@ from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import UnitDocument
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
-from nyl.units.inputs import Inputs
+from nyl.units.inputs import Inputs, SourceField
 from nyl.units.source_tree import SourceTree
 
 if TYPE_CHECKING:
@@ -241,6 +244,7 @@ class RecordedUnits(Struct, dict=True):
     source: str | None = None
     _remotes: dict[str | None, SourceRemote] = {}
     _contents: dict[tuple[str | None, str], Content] = {}
+    _substitutes: dict[tuple[str, str, str], Content] = {}
     _source_commit: str | None = None
     _readers: dict[object, ObjectReader] = {}
 
@@ -288,10 +292,12 @@ class RecordedUnits(Struct, dict=True):
     def _inputs(self) -> InputReader:
         return InputReader(self.workspace.cache, self._readers)
 
+    @cached_property
+    def _versions(self) -> UnitVersions:
+        return UnitVersions(self.workspace, self.environment)
+
     def _read(self, document: DesiredUnit) -> RecordedUnit:
-        recorded = document.unit
-        driver = self.workspace.kinds.driver(recorded.api_version, recorded.kind)
-        unit = as_checked(document, driver, self.workspace)
+        unit = self._checked(document)
         inputs = declared_inputs(unit).afterwards
         contents = UnitContents(unit, inputs, self._unit_contents(document, inputs), document.inputs.sources)
         read = self._inputs.read([contents])
@@ -303,11 +309,7 @@ class RecordedUnits(Struct, dict=True):
             self.workspace.check_project_at(main.commit)
         contents = {MAIN: main}
         for source in inputs.sources:
-            record = document.inputs.sources.get(source.pointer)
-            follows = record is None or (record.repository is None and record.commit == document.source_commit)
-            contents[source.pointer] = (
-                main if follows or record is None else self._content(record.repository, record.commit)
-            )
+            contents[source.pointer] = main if _follows_main(document, source) else self._field(document, source, main)
         return contents
 
     def _main(self, document: DesiredUnit) -> Content:
@@ -317,7 +319,61 @@ class RecordedUnits(Struct, dict=True):
         commit, state = document.source_commit, self.state_repository
         if self.workspace.objects.resolve(commit) is None and state.resolve(commit) is not None:
             hand_over(commit, state, self.workspace.repository)
-        return self._content(None, commit)
+        return self._recorded_content(document, MAIN, None, commit, partial(self._main_substitutes, document))
+
+    def _field(self, document: DesiredUnit, source: SourceField, main: Content) -> Content:
+        record = document.inputs.sources[source.pointer]
+        substitutes = partial(self._field_substitutes, document, source, main)
+        return self._recorded_content(document, source.pointer, record.repository, record.commit, substitutes)
+
+    def _recorded_content(
+        self, document: DesiredUnit, source: str, url: str | None, commit: str, search: Callable[[], Iterator[Content]]
+    ) -> Content:
+        """Return a recorded commit's files, or else the first result of `search`. Raises NYL-SOURCE-MISSING."""
+        key = (document.unit.name, source, commit)
+        if key in self._substitutes:
+            return self._substitutes[key]
+        try:
+            return self._content(url, commit)
+        except NylError as error:
+            substitute = next(search(), None) if error.diagnostic.code is Code.SOURCE_MISSING else None
+            if substitute is None:
+                raise
+        return self._substitutes.setdefault(key, substitute)
+
+    def _main_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
+        for commit in self._versions.commits_with_spec(document):
+            content, unit = self._content(None, commit), self._checked(document)
+            fields = (source.pointer for source in declared_inputs(unit).sources if _follows_main(document, source))
+            contents = dict.fromkeys((MAIN, *fields), content)
+            if self._has_recorded_files(document, contents, contents.keys()):
+                yield content
+
+    def _field_substitutes(self, document: DesiredUnit, source: SourceField, main: Content) -> Iterator[Content]:
+        if source.revision is None:
+            return
+        url = document.inputs.sources[source.pointer].repository
+        remote = self._remote(url)
+        for commit in recent_commits(remote.refs, remote.revision(source.revision), SEARCH_DEPTH):
+            content = self._content(url, commit)
+            if self._has_recorded_files(document, {MAIN: main, source.pointer: content}, {source.pointer}):
+                yield content
+
+    def _has_recorded_files(
+        self, document: DesiredUnit, contents: Mapping[str, Content], sources: Collection[str]
+    ) -> bool:
+        """Return whether a unit's globs select its recorded files in these of its sources."""
+        unit = self._checked(document)
+        declared = declared_inputs(unit)
+        inputs = replace(declared, files=tuple(files for files in declared.files if files.source in sources))
+        with suppress(NylError):  # a glob without matches
+            found = self._inputs.read([UnitContents(unit, inputs, contents, {})])[unit.name].record
+            return _has_same_files(document.inputs, found, sources)
+        return False
+
+    def _checked(self, document: DesiredUnit) -> CheckedUnit:
+        driver = self.workspace.kinds.driver(document.unit.api_version, document.unit.kind)
+        return as_checked(document, driver, self.workspace)
 
     def _content(self, url: str | None, commit: str) -> Content:
         if (url, commit) not in self._contents:
@@ -388,6 +444,25 @@ def slot_layout(unit: UnitContents, inputs: UnitInputs) -> SlotLayout:
         requests[key] = replace(requests[key], filtered=inputs.filtered.get(source), inputs=read)
         places[source] = list(requests).index(key)
     return SlotLayout(tuple(requests.values()), places)
+
+
+def _follows_main(document: DesiredUnit, source: SourceField) -> bool:
+    record = document.inputs.sources.get(source.pointer)
+    return record is None or (record.repository is None and record.commit == document.source_commit)
+
+
+def _has_same_files(recorded: InputRecord, found: InputRecord, sources: Collection[str]) -> bool:
+    """Compare the files of some sources. Earlier releases did not mark the unused ones."""
+    unused = {(file.source, file.path) for file in (*recorded.files, *found.files) if file.unused}
+    before, after = (
+        {
+            (file.source, file.path, file.digest, file.executable)
+            for file in inputs.files
+            if file.source in sources and (file.source, file.path) not in unused
+        }
+        for inputs in (recorded, found)
+    )
+    return before == after
 
 
 def _selected(files: Collection[str], paths: Iterable[str]) -> list[str]:

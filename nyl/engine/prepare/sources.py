@@ -6,6 +6,7 @@ that would affect it. See "Source commit" in the Runs reference.
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import cached_property
 
@@ -129,6 +130,22 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
         if refs or ahead:
             return ahead
     return {}
+
+
+def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str]:
+    """Yield an environment's source commit if it has one, then fetch and yield the other refs that it may run from."""
+    remote = SourceRemote(workspace)
+    with suppress(NylError):
+        commit = decide_source(workspace, environment, None).commit
+        confirm_reachable(workspace, environment)
+        yield commit
+    patterns = _protected_patterns(remote, environment)
+    if environment.allow_unprotected_source:
+        patterns += ("refs/heads/*",)
+    named = remote.tips(*(pattern for pattern in patterns if "*" not in pattern))
+    yield from filter(None, map(remote.objects.resolve, named.values()))
+    matching = remote.matching_tips([pattern for pattern in patterns if "*" in pattern])
+    yield from filter(remote.has_commit, matching.values())
 
 
 def promoted_source(workspace: Workspace, environment: Environment, record: PromotionRecord) -> Source:

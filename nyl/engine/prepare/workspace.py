@@ -252,10 +252,14 @@ class Workspace:
                     return folder
         return self.project_folder
 
+    def has_project_at(self, commit: str) -> bool:
+        """Return whether a commit has the project's nyl.toml. Raises NYL-PATH-REFUSED like `folder_at`."""
+        return _file_in(self.folder_at(commit)) in self.listing(commit)
+
     def check_project_at(self, commit: str) -> None:
         """Raise NYL-PROJECT-MISSING for a commit without the project, and NYL-PATH-REFUSED as `folder_at`."""
-        path = _file_in(self.folder_at(commit))
-        if path not in self.listing(commit):
+        if not self.has_project_at(commit):
+            path = _file_in(self.folder_at(commit))
             raise NylError(
                 Code.PROJECT_MISSING,
                 f"Commit {commit[:12]} has no {path}, so the project does not exist there.",

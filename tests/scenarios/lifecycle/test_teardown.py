@@ -156,7 +156,8 @@ def test_source_runs_the_teardown_with_another_revision_and_the_commit_records_i
 
 def test_a_commit_that_cannot_be_fetched_fails_before_any_effect_and_names_the_way_out(estate: World) -> None:
     estate.git("checkout", "-q", "--orphan", "fresh")
-    estate.git("commit", "-q", "-m", "Start over")
+    estate.write("scripts/cache.sh", (estate.project / "scripts/cache.sh").read_text() + "# changed\n")
+    estate.git("commit", "-qam", "Start over")
     estate.git("push", "-q", "--force", "origin", "HEAD:main")
     clone = estate.tmp / "clone"
     estate.git("clone", "-q", "-b", "main", "--single-branch", f"file://{estate.origin}", clone, cwd=estate.tmp)
