@@ -112,6 +112,26 @@ class DeclarationHistory:
         """Return the selected declarations in one commit that have one of a unit's names, or were renamed from one."""
         return tuple(each for each in self._commit(commit).declarations(unit, frozenset(names)) if each.selected)
 
+    def changes_ownership(
+        self, unit: UnitIdentity, names: frozenset[str], source: str, tip: str, base: str | None
+    ) -> bool:
+        """Return whether a commit from `base` to `tip` differs from `source` in declaring or enabling a unit.
+
+        A shallow clone is deepened as needed, and unavailable history counts as a difference. Raises
+        NYL-REMOTE-UNAVAILABLE.
+        """
+        now = _ownership(self.under_any_name(unit, names, source))
+        if base is not None and _ownership(self.under_any_name(unit, names, base)) != now:
+            return True
+        for _ in deepening(self._remote.refs, tip):
+            history = _History(self._workspace, tip, base)
+            declared = partial(self._declared, unit, names, history, {})
+            if any(_ownership(declared(commit)) != now for commit in history.graph):
+                return True
+            if history.is_complete(tuple(history.graph)):
+                return False
+        return True
+
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
         """Return whether the history of `other` contains the Retain policy that the unit has at `retaining`."""
         base = self.merge_base(retaining, other)
@@ -198,8 +218,8 @@ class _Commit:
         except NylError:
             spec, policy = {}, self._written_policy(document)
         selected, former = self._environment.selects(document.labels), tuple(_former_names(spec))
-        file = document.location.file
-        return Declaration(document.name, file, policy, selected, document.labels, former, document.templated)
+        file, enabled = document.location.file, spec.get("enabled") is not False
+        return Declaration(document.name, file, policy, selected, document.labels, former, document.templated, enabled)
 
     def _written_policy(self, document: UnitDocument) -> DeletionPolicy | None:
         """Return the policy in the text of a spec that does not render, unless it is ambiguous."""
@@ -212,6 +232,10 @@ class _Commit:
         return policy_of(self._project.config.unit_defaults.get(document.kind, {}))
 
 
+def _ownership(declarations: Iterable[Declaration]) -> set[tuple[str, bool]]:
+    return {(each.name, each.enabled) for each in declarations if each.selected}
+
+
 def _former_names(spec: Mapping[str, Any]) -> Iterator[str]:
     value = spec.get("movedFrom", ())
     yield from [value] if isinstance(value, str) else value
@@ -220,9 +244,9 @@ def _former_names(spec: Mapping[str, Any]) -> Iterator[str]:
 class _History:
     """A commit's local history. Changes are read in growing batches, because most searches end early."""
 
-    def __init__(self, workspace: Workspace, tip: str) -> None:
+    def __init__(self, workspace: Workspace, tip: str, base: str | None = None) -> None:
         self._workspace = workspace
-        self.graph = commit_graph(workspace.repository, tip)
+        self.graph = commit_graph(workspace.repository, tip, base)
         self.children = {parent: commit for commit, parents in self.graph.items() for parent in parents}
         self._order = list(self.graph)
         self._words: dict[str, frozenset[str]] = {}

@@ -1,10 +1,10 @@
 """Keep an outdated source commit from undoing newer work.
 
 `find_rollback` compares the source commit with the deployed commit. `undone_work` compares it with the newer tip of its
-branch, which may not be deployed yet.
+branch, which may not be deployed yet. `keeps_unit` limits a commit that may go back, such as a hotfix.
 """
 
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from enum import Enum, StrEnum, auto
 from typing import Any, Protocol
 
@@ -37,6 +37,16 @@ class Rollback(StrEnum):
 
     OLDER = "is older than"
     DIVERGED = "does not contain"
+
+
+class Relation(Enum):
+    """How a source commit relates to a recorded commit."""
+
+    CONTAINS = auto()
+    OLDER = auto()
+    DIVERGED = auto()
+    UNKNOWN = auto()
+    """The recorded commit or its history is unavailable."""
 
 
 class History(Protocol):
@@ -121,6 +131,17 @@ def find_rollback(follows: Follows, history: History) -> Rollback | None:
     return None
 
 
+def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
+    """Return whether a source commit asks for neither a unit's teardown nor an older version of a forward-only unit.
+
+    A diverged commit asks only for the changes on its side of the merge base, which `is_changed` looks for. Deploying
+    an ancestor is a deliberate rollback, and spares only forward-only units.
+    """
+    if relation is Relation.CONTAINS:
+        return False
+    return is_forward_only if relation is Relation.OLDER else not is_changed()
+
+
 def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     """Describe the work that the tip undoes.
 
@@ -171,6 +192,20 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
     """Build the warning for destructive work that is left to the tip's run."""
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, _run_tip(environment), Severity.WARNING, environment, unit)
+
+
+def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:
+    """Build the warning for a unit that is retained because the source commit does not ask for its teardown."""
+    return Diagnostic(
+        Code.TEARDOWN_SKIPPED,
+        f"unit {unit} of {environment} is retained instead of torn down: it was deployed from commit {recorded[:12]}, "
+        f"and source commit {source[:12]} lacks it but did not remove it",
+        f"to use the unit again, deploy a commit that declares it; to delete its resources, run "
+        f"`nyl teardown -e {environment} --unit {unit}`",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
 
 
 def _missing_fields(before: object, after: object, other: object, pointer: str) -> Iterator[str]:

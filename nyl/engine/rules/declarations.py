@@ -10,7 +10,7 @@ from typing import cast
 from msgspec import Struct, field
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.execution_key import defines_field
@@ -33,6 +33,7 @@ class Declaration(Struct, frozen=True):
     labels: Mapping[str, str] = {}
     moved_from: tuple[str, ...] = ()
     templated: bool = False
+    enabled: bool = True
 
 
 class Lineage(Struct, frozen=True):
@@ -114,6 +115,8 @@ class RecordedKinds(Struct, frozen=True):
     driver_of: Callable[[UnitIdentity], Driver | None]
     policies: dict[str, DeletionPolicy] = field(default_factory=dict)
     """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
+    warnings: list[Diagnostic] = field(default_factory=list)
+    """Why the run retains units whose declared policy is Teardown."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with `policy`, or else with its entry in `policies`."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from functools import cache, partial
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Location, NylError, Problems
+from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems
 from nyl.core.structs import replace
 from nyl.engine.prepare.declaration_checks import CommitFiles, documents_behind
 from nyl.engine.prepare.declaration_history import DeclarationHistory
@@ -16,10 +16,11 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import as_squashed, confirm_reachable, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.ancestry import kept_warning
 from nyl.engine.rules.decision import forward_only_commit
 from nyl.engine.rules.declarations import Declaration, Lineage, RecordedKinds, decide_policy, follows_source, policy_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.run.resolver import IsOlder
+from nyl.engine.run.forks import Forks
 from nyl.engine.run.twins import surviving_twins
 from nyl.git.history import search_history
 from nyl.project.loading.resource_files import SUFFIXES
@@ -34,36 +35,38 @@ _DISABLE = "declare it in a plain file with `enabled: false` and no template tag
 
 
 def check_removals(
-    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, is_older: IsOlder = lambda _: False
-) -> None:
+    prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
+) -> tuple[Diagnostic, ...]:
     """Give each leaving unit in the ledger the deletion policy of its newest declaration.
 
-    A forward-only unit is retained if the source commit is older than its receipt's. Raises the errors of
-    `deletion_policies`.
+    With `forks`, retain the units whose teardown the source commit does not ask for, and return a warning for each.
+    Raises the errors of `deletion_policies`.
     """
     owned, kinds = prepared.kinds, RecordedKinds(workspace.recorded_driver)
-    leaving = [
-        document
+    leaving = {
+        name: document
         for name, document in ledger.recorded.items()
-        if owned.get(name) != (document.unit.api_version, document.unit.kind) and not ledger.is_held(name)
-    ]
-    if not any(map(follows_source, leaving)):
-        return
-    record = ledger.snapshot.environment_record
+        if owned.get(name) != (document.unit.api_version, document.unit.kind)
+        and follows_source(document)
+        and not ledger.is_held(name)
+    }
+    if not leaving:
+        return ()
+    record, warnings = ledger.snapshot.environment_record, []
     deployed = record.source_commit if record else None
     # A squash merge drops a Retain that only a branch's intermediate commits declare.
     commit = as_squashed(workspace, prepared.source)
-    policies = deletion_policies(workspace, prepared.environment, commit, leaving, deployed)
+    policies = deletion_policies(workspace, prepared.environment, commit, leaving.values(), deployed)
     if prepared.source.override is not None and workspace.head not in (None, prepared.source.commit):
-        policies |= _retained_in_checkout(workspace, prepared.environment, leaving)
-    for document in leaving:
-        name = document.unit.name
-        # A rollback to before the unit existed does not ask for its teardown.
-        newer = forward_only_commit({}, document, ledger.observed_of(name), kinds.driver_of(document.unit))
-        if name in policies and newer and is_older(newer):
+        policies |= _retained_in_checkout(workspace, prepared.environment, leaving.values())
+    for name, document in leaving.items():
+        destroys = policies[name] is DeletionPolicy.TEARDOWN and kinds.tears_down(document)
+        if forks and destroys and (warning := _unrequested_teardown(prepared, ledger, forks, kinds, document)):
             policies[name] = DeletionPolicy.RETAIN
-        if name in policies and (updated := kinds.with_policy(document, policies[name])) != document:
+            warnings.append(warning)
+        if (updated := kinds.with_policy(document, policies[name])) != document:
             ledger.desired[name] = updated
+    return tuple(warnings)
 
 
 class RemovalEvidence:
@@ -294,13 +297,29 @@ def deletion_policies(
     return policies
 
 
+def _unrequested_teardown(
+    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
+) -> Diagnostic | None:
+    """Return a warning if the source commit does not ask for a leaving unit's teardown."""
+    name, source, record = document.unit.name, prepared.source.commit, ledger.snapshot.environment_record
+    recorded = document.source_commit
+    if record is not None and name in record.ownership and document.deletion is None:
+        # The unit's own commit is that of its last change, and may precede a removal that was reverted.
+        recorded = record.source_commit
+    elif record is not None and record.source_commit == source and document.deletion is not None:
+        return None  # A run at this commit has decided, and deciding again would deepen a shallow clone.
+    floor = forward_only_commit({}, document, ledger.observed_of(name), kinds.driver_of(document.unit))
+    is_kept = forks.keeps(document, recorded, is_forward_only=floor is not None)
+    return kept_warning(prepared.name, name, source, recorded) if is_kept else None
+
+
 def _retained_in_checkout(
     workspace: Workspace, environment: Environment, documents: Iterable[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the units for which HEAD declares Retain. Adding it before a rollback with --source must protect them."""
 
     history, head = DeclarationHistory(workspace, environment), str(workspace.head)
-    found = {each.unit.name: history.selected(each.unit, head) for each in filter(follows_source, documents)}
+    found = {each.unit.name: history.selected(each.unit, head) for each in documents}
     return {name: each.policy for name, each in found.items() if each and each.policy is DeletionPolicy.RETAIN}
 
 

@@ -16,7 +16,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source, confirm_reachable, newer_tips
+from nyl.engine.prepare.sources import confirm_reachable, newer_tips
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import Follows, find_rollback
 from nyl.engine.rules.ledger import Ledger
@@ -157,23 +157,6 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     if tip is not None and not workspace.is_local:
         fetch_trees(workspace.repository, [tip])
     return tip
-
-
-def source_is_older(workspace: Workspace, source: Source, store: StateStore, recorded: str) -> bool | None:
-    """Return whether the source commit is a proper ancestor of a recorded commit, or None if that is unknown.
-
-    A snapshot counts as its base. A shallow clone is deepened as needed.
-    """
-    commit = source.snapshot.base if source.snapshot else source.commit
-    if commit is None or recorded == source.commit:
-        return False
-    deployed = Deployed(recorded, store, None)
-    with suppress(NylError):
-        deployed.resolve_snapshot(fetch=True)
-        if is_known_ancestor(workspace.repository, deployed.commit, commit):
-            return False
-        return precedes(workspace.repository, SourceRemote(workspace).refs, commit, deployed.commit, ())
-    return None
 
 
 def imported_record(ledger: Ledger) -> EnvironmentRecord | None:

@@ -55,6 +55,39 @@ def test_the_receipt_survives_a_commit_without_the_unit(world: World, tears_down
     assert "migrate" not in deploy(world)
 
 
+def test_a_hotfix_skips_the_unit_unless_it_changes_it(world: World) -> None:
+    first = commit(world, "v1")
+    commit(world, "v2", forwardOnly=True)
+    world.environment(protectedRefs=["main", "hotfix"]).initialise().reconcile()
+    world.reconcile("--source", first)
+
+    def hotfix(unit: str) -> list[str]:
+        world.git("switch", "-qC", "hotfix", first)
+        world.write(f"scripts/{unit}.sh", (world.project / f"scripts/{unit}.sh").read_text() + "true\n")
+        fix = world.commit(push=False)
+        world.git("push", "-qf", "origin", "hotfix")
+        world.git("switch", "-q", "main")
+        return deploy(world, "--source", fix, cwd=world.clone(unit, "--depth=1"))
+
+    assert hotfix("app") == ["app"]
+    assert "migrate" in hotfix("migrate")
+
+
+@pytest.mark.parametrize("is_squashed", [False, True])
+def test_a_migration_in_an_image_runs_only_if_the_source_has_the_recorded_changes(
+    world: World, is_squashed: bool
+) -> None:
+    world.environment(allowUnprotectedSource=True).write("src/main", "v1")
+    world.unit("build", files=["src/*"], writes={"image": "$(cat src/*)"})
+    world.unit("migrate", forwardOnly=True, values={"image": from_unit("build", "image")})
+    base = world.initialise().git("rev-parse", "HEAD")
+    world.write("src/migration", "v2").commit(branch="feature")
+    world.reconcile()
+    world.git("reset", "-q", "--soft" if is_squashed else "--hard", base)
+    world.write("src/main", "fixed").commit()
+    assert deploy(world) == (["build", "migrate"] if is_squashed else ["build"])
+
+
 def test_removing_the_unit_in_a_newer_commit_tears_it_down(world: World) -> None:
     dropped = world.tmp / "dropped"
     world.environment("dev").unit("build").unit("migrate", forwardOnly=True, teardown=["touch", str(dropped)])

@@ -1,0 +1,92 @@
+"""Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base."""
+
+from contextlib import suppress
+from functools import cache, partial
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.engine.prepare.declaration_history import DeclarationHistory
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.unit_versions import UnitVersions
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.ancestry import Relation, keeps_unit, missing_changes
+from nyl.engine.run.source_checks import Deployed
+from nyl.git.history import fetch_merge_base, is_known_ancestor, precedes
+from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.snapshot import former_names
+from nyl.state.store import StateStore
+
+
+class _Fork(Struct, frozen=True):
+    relation: Relation
+    base: str | None = None
+    """The merge base of diverged commits, if they have one."""
+
+
+class Forks:
+    """Compares a run's source commit with recorded commits. A shallow clone is deepened as needed."""
+
+    def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, store: StateStore) -> None:
+        source = prepared.source
+        self._workspace = workspace
+        self._environment = prepared.environment
+        self._store = store
+        self._commit = source.commit
+        self._tip = source.snapshot.base if source.snapshot else source.commit
+        self._versions = UnitVersions(workspace, prepared.name)
+        self._fork = cache(self._find_fork)
+
+    def is_older(self, unit: str, recorded: str) -> bool | None:
+        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown."""
+        fork = self._fork(recorded)
+        if fork.relation is Relation.UNKNOWN:
+            return None
+        is_changed = partial(self._has_own_version, unit, recorded, fork.base)
+        return keeps_unit(fork.relation, is_changed, is_forward_only=True)
+
+    def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
+        """Return whether a unit that a recorded commit declares is only missing from the source, and not removed."""
+        fork = self._fork(recorded)
+        is_changed = partial(self._has_removed, document, fork.base)
+        return keeps_unit(fork.relation, is_changed, is_forward_only=is_forward_only)
+
+    def _find_fork(self, recorded: str) -> _Fork:
+        """Relate the source commit to a recorded one. A snapshot counts as its base."""
+        repository, tip = self._workspace.repository, self._tip
+        if tip is None or recorded == self._commit:
+            return _Fork(Relation.CONTAINS)
+        deployed = Deployed(recorded, self._store, None)
+        with suppress(NylError):
+            deployed.resolve_snapshot(fetch=True)
+            if is_known_ancestor(repository, deployed.commit, tip):
+                return _Fork(Relation.CONTAINS)
+            refs = SourceRemote(self._workspace).refs
+            is_older = precedes(repository, refs, tip, deployed.commit, ())
+            if is_older is not False:
+                return _Fork(Relation.OLDER if is_older else Relation.UNKNOWN)
+            base = fetch_merge_base(refs, deployed.commit, tip)
+            return _Fork(Relation.CONTAINS) if base == deployed.commit else _Fork(Relation.DIVERGED, base)
+        return _Fork(Relation.UNKNOWN)
+
+    def _has_own_version(self, unit: str, recorded: str, base: str | None) -> bool:
+        """Return whether the source's side changed a unit, or repeated the recorded side's changes, as a squash does.
+
+        The changes of its producers count too, because a migration may be in an image that another unit builds.
+        """
+        versions, source = self._versions, self._commit
+        if base is None or versions.version(unit, base) != versions.version(unit, source):
+            return True
+        if self._workspace.objects.resolve(recorded) is None:  # a snapshot that only the state repository has
+            return False
+        units, commits = versions.with_producers(unit, recorded), (base, recorded, source)
+        if any(versions.has_undeclared_inputs(name, recorded) for name in units):
+            return not missing_changes(*map(versions.whole_tree, commits))
+        return not any(missing_changes(*(versions.version(name, each) for each in commits)) for name in units)
+
+    def _has_removed(self, document: DesiredUnit, base: str | None) -> bool:
+        """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
+        history = DeclarationHistory(self._workspace, self._environment)
+        names = frozenset({document.unit.name, *former_names(document)})
+        return history.changes_ownership(document.unit, names, self._commit, self._tip or self._commit, base)

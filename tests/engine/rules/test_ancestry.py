@@ -1,0 +1,142 @@
+"""Each condition under which a source commit's work is stopped or skipped."""
+
+from typing import Any
+
+import pytest
+from msgspec import Struct
+
+from nyl.engine.rules.ancestry import (
+    Execution,
+    Follows,
+    PendingWork,
+    Relation,
+    Rollback,
+    TipUnits,
+    UnitVersion,
+    find_rollback,
+    keeps_unit,
+    missing_changes,
+    undone_work,
+)
+
+KIND, OTHER = ("v1", "Command"), ("v1", "OpenTofu")
+PROTECTED, ANY, REVISION = Follows.PROTECTED_CHECKOUT, Follows.ANY_CHECKOUT, Follows.REVISION
+
+
+class Facts(Struct):
+    is_older: bool | None = False
+    is_unpulled: bool = False
+    may_be_override: bool = False
+    is_on_branch: bool = True
+    lacks_deployed_commits: bool = False
+
+
+@pytest.mark.parametrize(
+    ("follows", "facts", "expected"),
+    [
+        (PROTECTED, Facts(), None),
+        (PROTECTED, Facts(is_older=None), None),
+        (PROTECTED, Facts(is_older=True), Rollback.OLDER),
+        (PROTECTED, Facts(is_older=True, may_be_override=True), None),
+        (PROTECTED, Facts(is_older=True, may_be_override=True, is_on_branch=False), Rollback.OLDER),
+        (PROTECTED, Facts(is_unpulled=True), Rollback.DIVERGED),
+        (PROTECTED, Facts(is_unpulled=True, may_be_override=True), None),
+        (PROTECTED, Facts(lacks_deployed_commits=True), Rollback.DIVERGED),
+        (ANY, Facts(is_older=True), None),
+        (ANY, Facts(is_unpulled=True), None),
+        (ANY, Facts(is_on_branch=False), None),
+        (ANY, Facts(is_older=True, is_on_branch=False), Rollback.OLDER),
+        (ANY, Facts(is_older=True, lacks_deployed_commits=True), Rollback.OLDER),
+        (REVISION, Facts(is_older=True, is_on_branch=False), None),
+        (REVISION, Facts(lacks_deployed_commits=True), Rollback.DIVERGED),
+    ],
+)
+def test_a_commit_that_lacks_deployed_commits_is_rejected(
+    follows: Follows, facts: Facts, expected: Rollback | None
+) -> None:
+    assert find_rollback(follows, facts) is expected
+
+
+def runs(*, at_source: bool = False, at_tip: bool = False, reverted: tuple[str, ...] = ()) -> PendingWork:
+    return PendingWork({"db": Execution(KIND, at_source, at_tip, reverted)}, {}, {})
+
+
+DELETES, RENAMES = PendingWork({}, {"db": KIND}, {}), PendingWork({}, {}, {"db": "data"})
+
+
+@pytest.mark.parametrize(
+    ("work", "tip", "expected"),
+    [
+        (runs(), TipUnits({"db": KIND}), []),
+        (runs(), TipUnits({}), ["no longer declares db"]),
+        (runs(), TipUnits({"db": OTHER}), ["no longer declares db"]),
+        (runs(at_tip=True), TipUnits({"db": KIND}), ["reverts the change to db"]),
+        (runs(at_tip=True, at_source=True), TipUnits({"db": KIND}), []),
+        (runs(reverted=("a.sql",)), TipUnits({"db": KIND}), ["reverts the change to db (a.sql)"]),
+        (DELETES, TipUnits({}), []),
+        (DELETES, TipUnits({"db": OTHER}), []),
+        (DELETES, TipUnits({"db": KIND}), ["declares db again"]),
+        (DELETES, TipUnits({}, former_names={"db"}), ["keeps db under another name"]),
+        (DELETES, TipUnits({}, retained={"db"}), ["retains db"]),
+        (RENAMES, TipUnits({"data": KIND}), []),
+        (RENAMES, TipUnits({"db": KIND}), ["renames data back to db"]),
+    ],
+)
+def test_work_that_the_tip_undoes_is_described(work: PendingWork, tip: TipUnits, expected: list[str]) -> None:
+    assert undone_work(work, tip) == expected
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "other", "expected"),
+    [
+        ({"a": "1"}, {"a": "2"}, {"a": "3"}, ()),
+        ({"a": "1"}, {"a": "1", "b": "1"}, {"a": "1", "b": "1", "c": "1"}, ()),
+        ({"a": "1"}, {"a": "2"}, {"a": "1", "c": "1"}, ("a",)),
+        ({"a": "1"}, {"a": "1", "b": "1"}, {"a": "1", "c": "1"}, ("b",)),
+        ({"a": "1", "b": "1"}, {"a": "2"}, {"a": "2", "b": "1"}, ("b",)),
+    ],
+)
+def test_a_file_in_its_earlier_version_is_a_missing_change(
+    before: dict[str, str], after: dict[str, str], other: dict[str, str], expected: tuple[str, ...]
+) -> None:
+    files = ({("", path): (digest, False) for path, digest in each.items()} for each in (before, after, other))
+    assert missing_changes(*(UnitVersion(files=each) for each in files)) == expected
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "other", "expected"),
+    [
+        ({"a": 1}, {"a": 2}, {"a": 3}, ()),
+        ({"a": 1}, {"a": 2}, {}, ()),
+        ({"a": 1}, {"a": 2}, {"a": True}, ()),
+        ({}, {"a": "text"}, {"a": {"b": 1}}, ()),
+        ({}, {"a": {}}, {"a": {"b": 1}}, ()),
+        ({"a": ["run", 1]}, {"a": ["run", 2]}, {"a": ["run", 3]}, ()),
+        ({"a": 1, "b": 1}, {"a": 2, "b": 2}, {"a": 1, "b": 2}, ("spec.a",)),
+        ({}, {"a": {"b": 1}}, {"a": {"c": 1}}, ("spec.a.b",)),
+        ({"a": {"b": 1}}, {}, {"a": {"b": 1, "c": 1}}, ("spec.a.b",)),
+        ({"a": [1, 1]}, {"a": [2, 1]}, {"a": [1, 2]}, ("spec.a[0]",)),
+    ],
+)
+def test_a_field_in_its_earlier_version_is_a_missing_change(
+    before: dict[str, Any], after: dict[str, Any], other: dict[str, Any], expected: tuple[str, ...]
+) -> None:
+    assert missing_changes(UnitVersion(before), UnitVersion(after), UnitVersion(other)) == expected
+
+
+@pytest.mark.parametrize(
+    ("relation", "is_changed", "is_forward_only", "expected"),
+    [
+        (Relation.CONTAINS, False, True, False),
+        (Relation.OLDER, False, False, False),
+        (Relation.OLDER, True, True, True),
+        (Relation.DIVERGED, False, False, True),
+        (Relation.DIVERGED, True, True, False),
+        (Relation.UNKNOWN, False, False, True),
+        (Relation.UNKNOWN, True, False, False),
+    ],
+)
+def test_a_unit_is_kept_unless_the_source_asks_for_its_change(
+    relation: Relation, is_changed: bool, is_forward_only: bool, expected: bool
+) -> None:
+    assert keeps_unit(relation, lambda: is_changed, is_forward_only=is_forward_only) is expected
