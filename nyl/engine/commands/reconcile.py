@@ -330,7 +330,7 @@ class ReconcileRun(Run):
         if not (failed and unit and unit.is_script and recorded):
             return False
         promotion = self._prepared.source.promotion
-        return bool((promotion and promotion.rollback) or self._resolver.is_older(recorded.source_commit))
+        return bool((promotion and promotion.rollback) or self._resolver.is_older(name, recorded.source_commit))
 
 
 class _Reconciler(Struct, dict=True):

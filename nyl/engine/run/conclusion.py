@@ -193,6 +193,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             *((stopped,) if stopped else ()),
             *self._with_source(self._resolution_errors),
             *self._with_source(deletion_warnings(self.facts.environment, self.deletions)),
+            *self.kinds.warnings,
             *self.ledger.takeover.warnings,
             *self._with_source(warnings),
             *extra,

@@ -58,8 +58,8 @@ ForeignProducer = Callable[[UnitAddress], ProducerReceipt | Unavailable]
 Reviewer = Callable[[CheckedUnit, str, Mapping[str, Any]], ReviewDecision]
 """Reviews a unit that is about to run, given its execution key and the values of its references."""
 
-IsOlder = Callable[[str], bool | None]
-"""Returns whether the source commit is older than a recorded commit, or None if the history is unavailable."""
+IsOlder = Callable[[str, str], bool | None]
+"""Returns whether the source has an older version of a unit than a recorded commit, or None if that is unknown."""
 
 _UNAVAILABLE_REASONS = {
     DecisionStatus.CURRENT: "has no current receipt",
@@ -126,7 +126,7 @@ class Resolver:
         complete: CompletionOf = unchanged_completion,
         review: Reviewer | None = None,
         promotions: Promotions | None = None,
-        is_older: IsOlder = lambda _: False,
+        is_older: IsOlder = lambda *_: False,
         source_commit: str = "",
     ) -> None:
         self.is_older = is_older
@@ -275,9 +275,9 @@ class Resolver:
         recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
         if recorded and observed and observed.receipt and (attempts := attempts_of(recorded, observed)).started:
             is_receipts_version = commit == self._source_commit or key == observed.receipt.execution_key
-            if is_receipts_version and self.is_older(attempts.source_commit or recorded.source_commit):
+            if is_receipts_version and self.is_older(name, attempts.source_commit or recorded.source_commit):
                 return True
-        return self.is_older(commit)
+        return self.is_older(name, commit)
 
     def _resolve_kept(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
         """Resolve a forward-only unit to its receipt, or return None if the unit is not skipped."""

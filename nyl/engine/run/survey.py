@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from contextlib import nullcontext
-from functools import cache, partial
 
 from msgspec import Struct
 
@@ -22,12 +21,13 @@ from nyl.engine.run.agenda import RunFacts, RunOutcome
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.dependents import Needs
+from nyl.engine.run.forks import Forks
 from nyl.engine.run.leaving import find_leaving, recorded_before
 from nyl.engine.run.producers import ForeignProducers, UpstreamOutcome
 from nyl.engine.run.removal_checks import check_removals
 from nyl.engine.run.resolver import Resolution, Resolver
 from nyl.engine.run.reviews import OwnInputs, check_tip, own_inputs
-from nyl.engine.run.source_checks import check_source, source_is_older
+from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.engine.run.teardowns import LifecycleWork, kinds_of, lifecycle_work
 from nyl.engine.run.twins import record_twins
@@ -109,9 +109,9 @@ def resolve_environment(
     # Repairing a rename can require an import first, so an import must not depend on that rename.
     only_imports, store = lifecycle.facts.operation == "recover", states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history, skips_invalid_renames=only_imports)
-    is_older = cache(partial(source_is_older, workspace, prepared.source, store))
+    forks = Forks(workspace, prepared, store)
     if lifecycle.deletes:
-        check_removals(prepared, ledger, workspace, is_older)
+        lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
     record_twins(workspace, prepared, ledger, history)
     lifecycle.settle(ledger)
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
@@ -127,7 +127,7 @@ def resolve_environment(
         rules,
         own.complete,
         promotions=own.promotions,
-        is_older=is_older,
+        is_older=forks.is_older,
         source_commit=prepared.source.commit,
     )
     lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
@@ -200,7 +200,7 @@ def finish_survey(
         resolver.resolutions,
         leaving,
         deletions,
-        (*start.warnings, *(tip.warnings if tip else ())),
+        (*start.warnings, *lifecycle.kinds.warnings, *(tip.warnings if tip else ())),
         refusals,
     )
 
