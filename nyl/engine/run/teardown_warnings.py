@@ -336,7 +336,9 @@ def _not_started(environment: str, document: DesiredUnit, observed: ObservedUnit
     return Diagnostic(
         Code.UNIT_FAILED,
         f"the teardown of unit {unit} failed before it destroyed anything, and is still pending: {error}",
-        f"{remedy(error)}, then run `nyl reconcile -e {environment}{allow}{approve}`; to cancel the teardown, "
+        f"{remedy(error)}, then run `nyl reconcile -e {environment}{allow}{approve}`; the teardown uses the files of "
+        f"commit {document.source_commit[:12]}, so to change them, commit the change and run `nyl teardown -e "
+        f"{environment} --unit {unit} --source <revision>{approve}`; to cancel the teardown, "
         f"{cancel}; to stop managing the resources, run `nyl state forget -e {environment} --unit {unit}`",
         Severity.WARNING,
         environment,
