@@ -32,6 +32,7 @@ from nyl.engine.rules.ancestry import (
     tip_warning,
     undone_work,
 )
+from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus, is_uncertain, key_for_receipt
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.execution_key import dependency_keys, execution_key, keyed_spec, with_dependency_keys
@@ -231,20 +232,22 @@ class NewerTip:
         return Execution(kind, self._is_deployed(self._own, name), self._is_deployed(tip, name), reverted)
 
     def _deployed_version(self, name: str) -> UnitVersion | None:
-        """Return the version of a unit's receipt, or None if a later attempt has replaced its desired document."""
+        """Return the version of a unit's receipt, or None if its desired document was not kept."""
         observed, recorded = self._ledger.observed_of(name), self._ledger.desired_of(name)
         if not (observed and observed.receipt and recorded):
             return UnitVersion()
         driver = self._own.prepared.units[name].driver
-        if recorded.execution_key != observed.receipt.execution_key or recorded.unit.kind != driver.kind:
+        succeeded = last_success(recorded, observed)
+        if succeeded is None or succeeded.unit.kind != driver.kind:
             return None
-        return _version(driver, recorded.spec, recorded.inputs)
+        return _version(driver, succeeded.spec, succeeded.inputs)
 
     def _is_deployed(self, own: OwnInputs | None, name: str) -> bool:
         """Return whether a unit would have its receipt's execution key if its producers had not changed."""
         observed, recorded = self._ledger.observed_of(name), self._ledger.desired_of(name)
         if own is None or name not in own.prepared.units or not (observed and observed.receipt and recorded):
             return False
+        recorded = last_success(recorded, observed) or recorded
         unit, keys = own.prepared.units[name], dependency_keys(recorded.resolved_spec)
         values = _recorded_values(unit, recorded)
         if values is None:
