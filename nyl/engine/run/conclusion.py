@@ -3,7 +3,7 @@
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 
 from msgspec import Struct
 
@@ -146,7 +146,8 @@ class Conclusion(Struct, frozen=True, dict=True):
         if self.only is not None:
             return ()
         recorded = recorded_before(self.ledger, self.deletions.settlement)
-        return find_leaving(recorded, self.prepared.units.keys(), self.prepared.why_leaving, self.kinds.leaving_effect)
+        effect = partial(self.deletions.record.effect_of, self.kinds)
+        return find_leaving(recorded, self.prepared.units.keys(), self.prepared.why_leaving, effect)
 
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if the run changed nothing."""

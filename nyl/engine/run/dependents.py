@@ -4,7 +4,7 @@ Consumers leave before their producers, and a consumer that remains stops the te
 tombstones" in the Deletion and holds reference.
 """
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from functools import cached_property
 
 from msgspec import Struct
@@ -189,8 +189,19 @@ def _references_to(
     environments = environment_names(producer.record) if producer else {environment}
     addresses = {(name, origin) for name in (unit, *old) for origin in environments}
     found = set()
-    for name, document in state.desired.items():
-        for used in producers_of(document, state.observed.get(name)):
+    for document, observed in _possible_units(state):
+        for used in producers_of(document, observed):
             if (used.unit, used.environment) in addresses or (uid is not None and used.uid == uid):
-                found.add(name)
+                found.add(document.unit.name)
     return tuple(sorted(found))
+
+
+def _possible_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, ObservedUnit | None]]:
+    """Yield the recorded units, and those that a live or killed run has started but not yet recorded."""
+    for name, document in state.desired.items():
+        yield document, state.observed.get(name)
+    for run in state.runs.values():
+        for name, document in run.desired.items():
+            checkpoint = run.checkpoints.get(name)
+            if document.deletion is None:
+                yield document, checkpoint.observed if checkpoint else state.observed.get(name)

@@ -76,6 +76,10 @@ class TeardownRecord(Struct):
     unused: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown because they never ran."""
 
+    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+        """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
+        return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
+
     def note_end(self, name: str, ended: Checkpoint) -> None:
         """Record the details of a completed teardown."""
         if ended.confirmed:

@@ -17,6 +17,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import as_squashed, confirm_reachable, decide_source, newer_tips
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import kept_warning
+from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.decision import forward_only_commit
 from nyl.engine.rules.declarations import Declaration, Lineage, RecordedKinds, decide_policy, follows_source, policy_of
 from nyl.engine.rules.ledger import Ledger
@@ -61,7 +62,13 @@ def check_removals(
         policies |= _retained_in_checkout(workspace, prepared.environment, leaving.values())
     for name, document in leaving.items():
         destroys = policies[name] is DeletionPolicy.TEARDOWN and kinds.tears_down(document)
-        if forks and destroys and (warning := _unrequested_teardown(prepared, ledger, forks, kinds, document)):
+        exists = may_exist(document, ledger.observed_of(name))
+        if (
+            forks
+            and destroys
+            and exists
+            and (warning := _unrequested_teardown(prepared, ledger, forks, kinds, document))
+        ):
             policies[name] = DeletionPolicy.RETAIN
             warnings.append(warning)
         if (updated := kinds.with_policy(document, policies[name])) != document:

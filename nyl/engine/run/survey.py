@@ -191,8 +191,9 @@ def finish_survey(
     refusals = {name: tip.destruction_refusal(name) for name in tip.executions} if tip else {}
     ledger = resolver.ledger
     recorded = recorded_before(ledger, lifecycle.settlement)
-    leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, lifecycle.kinds.leaving_effect)
     lifecycle.agenda(ledger).preview()
+    effect = partial(lifecycle.record.effect_of, lifecycle.kinds)
+    leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
     deletions = lifecycle.deletions(ledger, RunOutcome())
     return Survey(
         prepared,

@@ -259,15 +259,18 @@ def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[str]) -> str
     if not are_local(users):
         return ""
     environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
-    override = f"pass --allow-dependents to tear {unit} down anyway"
     for user in users:
         if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
-            return f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; or {override}"
+            return (
+                f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; to tear it down "
+                f"anyway, run `nyl teardown -e {environment} --all --allow-dependents`"
+            )
         document = deletions.ledger.desired_of(user)
         if document is not None and not is_tombstone(document):
             return (
                 f"deploy {user} without {unit} first (`nyl status -e {environment}` shows what it waits for), and the "
-                f"same `nyl reconcile -e {environment} --allow-teardown` tears {unit} down; or {override}"
+                f"same `nyl reconcile -e {environment} --allow-teardown` tears {unit} down; or pass "
+                "--allow-dependents to tear it down anyway"
             )
     return ""
 

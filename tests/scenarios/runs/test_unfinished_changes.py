@@ -190,3 +190,19 @@ def test_moving_a_unit_to_another_environment_keeps_the_resource(shop, first):
     report = shop.report(*TEARDOWN, exits=2) if first == "decommission" else deploy(shop, exits=2)
     assert "nyl state move -e core --from-environment dev --unit zone" in report.stdout
     assert "zone" in cloud(shop)
+
+
+def test_a_failure_under_a_new_name_still_counts_once_the_rename_is_announced(shop):
+    deploy(declare(remove(shop, "app"), "web", "app", version=2, uses=["db"], fails=True), exits=3)
+    shop.git("checkout", "HEAD^", "--", "units/app.yaml")
+    text = (shop.project / "units/app.yaml").read_text().replace("name: app", "name: web")
+    deploy(remove(shop, "app").write("units/web.yaml", f"{text}  movedFrom: app\n"))
+    assert cloud(shop) == {"app": 1, "db": 1}
+
+
+def test_a_killed_run_of_another_environment_protects_the_producers_that_it_started_to_use(shop):
+    deploy(declare(shop, "zone"))
+    shop.environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
+    declare(shop, "cdn", environment="edge", values={"zone": from_unit("zone", "id", "dev")}).initialise("edge")
+    die_in(shop, "after work on cdn", "reconcile", "-e", "edge")
+    assert "NYL-TEARDOWN-HAS-DEPENDENTS" in deploy(remove(shop, "zone", "cdn"), exits=2).codes
