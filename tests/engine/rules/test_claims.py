@@ -1,0 +1,173 @@
+"""Which claims stop an execution or a teardown."""
+
+from nyl.core.codes import Code
+from nyl.core.structs import replace
+from nyl.engine.rules.claims import (
+    Claimant,
+    adoption_error,
+    continuity_error,
+    execution_error,
+    is_owned_by,
+    shared_resource,
+    successor_error,
+    teardown_error,
+)
+from nyl.units.claims import ABSENT, with_serial
+from tests.engine.rules.tables import table
+
+CLAIMED, CHANGED = Code.RESOURCE_CLAIMED, Code.RESOURCE_CHANGED
+STATE, ELSEWHERE, RESERVED = {"s3://a": "one"}, {"s3://b": "two"}, {"s3://a": ABSENT}
+
+
+def declared(name, claims=None, environment="dev", **fields):
+    return Claimant(environment, name, "OpenTofu", claims, **fields)
+
+
+def attempted(name, claims, **fields):
+    return declared(name, claims, uid=f"uid-{name}", **fields)
+
+
+def applied(name, claims=STATE, **fields):
+    return attempted(name, claims, applied=True, **fields)
+
+
+def code(error):
+    return error and error.diagnostic.code
+
+
+@table(
+    "ours, theirs, shared",
+    {
+        "the same location": (RESERVED, STATE, True),
+        "another location": (STATE, ELSEWHERE, False),
+        "inside a directory": ({"git:apps/": ABSENT}, {"git:apps/web": ABSENT}, True),
+        "a common prefix": ({"git:apps": ABSENT}, {"git:apps2": ABSENT}, False),
+        "another directory": ({"git:apps/": ABSENT}, {"git:jobs/": ABSENT}, False),
+        "a copy with the same lineage": (STATE, {"s3://b": with_serial("one", 4)}, True),
+        "two states that do not exist": (RESERVED, {"s3://b": ABSENT}, False),
+        "unknown claims": (None, STATE, False),
+    },
+)
+def test_claims_overlap_by_location_or_lineage(ours, theirs, shared):
+    assert bool(shared_resource(ours, theirs)) is bool(shared_resource(theirs, ours)) is shared
+
+
+@table(
+    "unit, owner, expected",
+    {
+        "another unit owns it": (declared("db"), applied("old"), CLAIMED),
+        "another unit only attempted it": (declared("db"), attempted("old", RESERVED), CLAIMED),
+        "its namesake in another environment owns it": (declared("db"), applied("db", environment="prod"), CLAIMED),
+        "an earlier incarnation owns it": (attempted("db", {}), replace(applied("db"), uid="earlier"), CLAIMED),
+        "the other unit has another state": (declared("db"), applied("old", ELSEWHERE), None),
+        "its own record": (declared("db"), applied("db"), None),
+        "its own declaration": (applied("db"), declared("db", STATE), None),
+        "its own record under a former name": (applied("db"), replace(applied("db"), name="old"), None),
+        "applied, and another unit attempted it": (applied("db"), attempted("copy", RESERVED), None),
+        "applied, and another unit found it": (applied("db"), attempted("copy", STATE), CLAIMED),
+        "applied, and so did another unit": (applied("db"), applied("copy", RESERVED), CLAIMED),
+        "applied elsewhere": (applied("db", ELSEWHERE), attempted("copy", RESERVED), CLAIMED),
+        "both only attempted it": (attempted("db", STATE), attempted("copy", RESERVED), CLAIMED),
+    },
+)
+def test_a_unit_does_not_run_on_another_units_resource(unit, owner, expected):
+    assert code(execution_error(unit, STATE, [owner])) is expected
+
+
+@table(
+    "unit, found, expected",
+    {
+        "an existing state": (attempted("db", RESERVED), STATE, CLAIMED),
+        "an empty location": (attempted("db", RESERVED), RESERVED, None),
+        "the state that it applied": (applied("db"), STATE, None),
+    },
+)
+def test_a_unit_does_not_adopt_a_resource_that_another_unit_declares(unit, found, expected):
+    assert code(adoption_error(unit, found, [declared("other", RESERVED)])) is expected
+
+
+@table(
+    "user, expected",
+    {
+        "declared by another unit": (declared("new", RESERVED), CLAIMED),
+        "migrated to another unit": (applied("new", {"s3://b": "one"}), CLAIMED),
+        "unrelated": (applied("new", ELSEWHERE), None),
+        "its own record": (applied("db"), None),
+    },
+)
+def test_a_teardown_spares_a_resource_that_another_unit_uses(user, expected):
+    assert code(teardown_error(applied("db"), STATE, [user])) is expected
+
+
+MODULE, OTHER_MODULE = frozenset({"modules/db"}), frozenset({"modules/web"})
+COPY = declared("new", ELSEWHERE, sources=MODULE)
+UNRELATED = replace(COPY, sources=OTHER_MODULE)
+
+
+@table(
+    "new, owners, expected",
+    {
+        "the same module": (COPY, [], CLAIMED),
+        "another module": (UNRELATED, [], None),
+        "a backend that cannot be resolved": (replace(UNRELATED, claims=None), [], CLAIMED),
+        "the same name in another environment": (replace(UNRELATED, name="db", environment="prod"), [], CLAIMED),
+        "a namesake without sources": (declared("db", ELSEWHERE, "prod"), [], None),
+        "its claim was refused": (UNRELATED, [attempted("new", {}, refused=True)], CLAIMED),
+        "another module that failed": (UNRELATED, [attempted("new", {})], None),
+        "the same module, failed before it found a state": (COPY, [attempted("new", {"s3://b": ABSENT})], CLAIMED),
+        "the same module, with its own state": (COPY, [attempted("new", ELSEWHERE)], None),
+        "the same module, applied": (COPY, [applied("new", {})], None),
+        "applied here and declared elsewhere": (replace(COPY, environment="prod"), [applied("new", ELSEWHERE)], None),
+        "declared when the leaving unit last ran": (replace(COPY, name="sibling"), [], None),
+    },
+)
+def test_a_teardown_waits_for_a_new_unit_that_may_use_its_state(new, owners, expected):
+    leaving = applied("db")
+    before = {each.declaration: each for each in (declared("db", sources=MODULE), declared("sibling"))}
+    assert code(successor_error(leaving, before, [new], [leaving, *owners])) is expected
+
+
+def test_a_leaving_unit_is_not_its_own_successor():
+    assert successor_error(applied("db"), {}, [declared("db")], []) is None
+
+
+SERIAL = {"s3://a": with_serial("one", 5)}
+
+
+@table(
+    "unit, found, expected",
+    {
+        "the same state": (applied("db"), STATE, None),
+        "migrated with its lineage": (applied("db"), {"s3://b": "one"}, None),
+        "another backend": (applied("db"), ELSEWHERE, CHANGED),
+        "an empty backend": (applied("db"), {"s3://b": ABSENT}, CHANGED),
+        "the state is missing": (applied("db"), RESERVED, CHANGED),
+        "another lineage": (applied("db"), {"s3://a": "two"}, CHANGED),
+        "a failed apply's state is missing": (attempted("db", STATE), RESERVED, CHANGED),
+        "it never had a state": (attempted("db", RESERVED), ELSEWHERE, None),
+        "a new unit": (declared("db"), RESERVED, None),
+        "the same serial": (applied("db", SERIAL), SERIAL, None),
+        "a manual apply raised the serial": (applied("db", SERIAL), {"s3://a": with_serial("one", 6)}, None),
+        "a restored backup": (applied("db", SERIAL), {"s3://a": with_serial("one", 4)}, CHANGED),
+        "earlier release: no serial": (applied("db"), SERIAL, None),
+        "earlier release: no lineage": (applied("db", {"s3://a": None}), STATE, None),
+        "earlier release: no lineage, moved": (applied("db", {"s3://a": None}), ELSEWHERE, CHANGED),
+        "earlier release: no claims": (applied("db", None), STATE, None),
+        "earlier release: no claims, state missing": (applied("db", None), RESERVED, CHANGED),
+        "after state forget --claims": (applied("db", {}), RESERVED, None),
+    },
+)
+def test_a_unit_stops_unless_it_finds_the_state_that_it_applied(unit, found, expected):
+    assert code(continuity_error(unit, found)) is expected
+
+
+@table(
+    "error, owner, expected",
+    {
+        "the owner": (execution_error, "dev/old", True),
+        "a prefix of its name": (execution_error, "dev/ol", False),
+        "a refused teardown": (teardown_error, "dev/old", False),
+    },
+)
+def test_a_stored_refusal_identifies_the_owner(error, owner, expected):
+    assert is_owned_by(error(declared("db"), STATE, [applied("old")]).diagnostic.message, owner) is expected
