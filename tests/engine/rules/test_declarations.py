@@ -2,8 +2,22 @@
 
 import pytest
 
-from nyl.engine.rules.declarations import Declaration, decide_policy, find_lineage
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.rules.declarations import (
+    Declaration,
+    RecordedKinds,
+    decide_policy,
+    find_lineage,
+    selected_declaration,
+)
+from nyl.engine.rules.holds import apply_hold
 from nyl.project.units import DeletionPolicy
+from nyl.state.model.documents import DeletionIntent, DeletionReason, LifecycleState
+from nyl.units.driver import RecoveryPolicy
+from tests.engine.builders import COMMAND, HOLD, codes, desired
+from tests.engine.rules.tables import REQUESTED, STARTED, deleting, table, with_identity, with_spec
 
 RETAIN, TEARDOWN = DeletionPolicy.RETAIN, DeletionPolicy.TEARDOWN
 OWN = Declaration("db", "dev.yaml", RETAIN, labels={"env": "dev"})
@@ -11,11 +25,64 @@ OTHER = Declaration("db", "prod.yaml", TEARDOWN, selected=False, labels={"env": 
 RELABELLED = Declaration("db", "prod.yaml", TEARDOWN, selected=False, labels={"env": "live"})
 
 
-@pytest.mark.parametrize("later", [[[OTHER]], [[RELABELLED]], [[], [OTHER]]])
-def test_the_namesake_in_another_environment_does_not_decide(later: list[list[Declaration]]) -> None:
-    commits = dict(enumerate([[OWN, OTHER], *later]))
-    graph = {str(number): [str(number - 1)] if number else [] for number in reversed(commits)}
-    assert find_lineage("db", graph, lambda commit: commits[int(commit)]).newest == {"0": OWN}
+DELETABLE = replace(OWN, policy=TEARDOWN)
+DESELECTED = replace(OWN, selected=False, labels={"env": "none"})
+RENAMED = replace(OWN, name="store", moved_from=("db",))
+SHARES_FILE = replace(OTHER, file="dev.yaml")
+
+
+@table(
+    "commits, newest",
+    {
+        "still declared": ([[DELETABLE], [OWN]], {"1": OWN}),
+        "Retain added, then removed from source": ([[DELETABLE], [OWN], []], {"1": OWN}),
+        "never declared": ([[OTHER], []], {}),
+        "deselected with Retain": ([[DELETABLE], [DESELECTED]], {"1": DESELECTED}),
+        "deselected, then removed": ([[DELETABLE], [DESELECTED], [DESELECTED], []], {"2": DESELECTED}),
+        "renamed with Retain": ([[DELETABLE], [RENAMED], []], {"1": RENAMED}),
+        "renamed without Retain": (
+            [[OWN], [replace(RENAMED, policy=TEARDOWN)]],
+            {"1": replace(RENAMED, policy=TEARDOWN)},
+        ),
+        "renamed elsewhere with Retain": (
+            [[DELETABLE], [replace(RENAMED, selected=False)]],
+            {"1": replace(RENAMED, selected=False)},
+        ),
+        "renamed elsewhere without Retain": ([[OWN], [replace(RENAMED, selected=False, policy=TEARDOWN)]], {"0": OWN}),
+        "an unrelated unit": ([[OWN], [replace(DELETABLE, name="web")]], {"0": OWN}),
+        "a namesake remains": ([[OWN, OTHER], [OTHER]], {"0": OWN}),
+        "a namesake is relabelled": ([[OWN, OTHER], [RELABELLED]], {"0": OWN}),
+        "a namesake moves to another file": ([[OWN, OTHER], [replace(OTHER, file="new.yaml")]], {"0": OWN}),
+        "a namesake returns": ([[OWN, OTHER], [], [OTHER]], {"0": OWN}),
+        "a namesake is relabelled with Retain": (
+            [[DELETABLE, OTHER], [replace(RELABELLED, policy=RETAIN)]],
+            {"0": DELETABLE},
+        ),
+        "a shared file cannot remove Retain": (
+            [[OWN, SHARES_FILE], [replace(RELABELLED, file="dev.yaml")]],
+            {"0": OWN},
+        ),
+        "a shared file can add Retain": ([[DELETABLE, SHARES_FILE], [DESELECTED]], {"1": DESELECTED}),
+        "deselected next to another unit": (
+            [[DELETABLE, replace(DESELECTED, name="web")], [DESELECTED]],
+            {"1": DESELECTED},
+        ),
+    },
+)
+def test_the_newest_declaration_of_the_same_unit_decides(commits, newest):
+    """`commits` lists each commit's declarations, oldest first."""
+    graph = {str(number): [str(number - 1)] if number else [] for number in reversed(range(len(commits)))}
+    assert find_lineage("db", graph, lambda commit: commits[int(commit)]).newest == newest
+
+
+def test_retain_wins_among_duplicate_declarations():
+    assert selected_declaration("db", [DELETABLE, OWN]) == OWN
+
+
+def test_each_merged_branch_contributes_its_newest_declaration():
+    graph = {"merge": ["gone", "side"], "side": ["base"], "gone": ["base"], "base": []}
+    declared = {"merge": [], "side": [OWN], "gone": [], "base": [DELETABLE]}
+    assert find_lineage("db", graph, declared.__getitem__).newest == {"side": OWN}
 
 
 def test_a_branch_from_before_the_unit_ends_the_search_where_it_forked() -> None:
@@ -25,10 +92,84 @@ def test_a_branch_from_before_the_unit_ends_the_search_where_it_forked() -> None
     assert (lineage.newest, lineage.removals, lineage.roots) == ({"added": OWN}, (("added", "gone"),), ())
 
 
-@pytest.mark.parametrize(("inherited", "policy"), [(True, TEARDOWN), (False, RETAIN)])
-def test_retain_applies_until_a_commit_that_had_it_removes_it(inherited: bool, policy: DeletionPolicy) -> None:
-    assert decide_policy({"main": RETAIN, "side": TEARDOWN}, [], lambda *_: inherited) is policy
+@table(
+    "newest, recorded, inherited, policy",
+    {
+        "never retained": ({"main": TEARDOWN}, TEARDOWN, False, TEARDOWN),
+        "a later commit removed Retain": ({"main": RETAIN, "side": TEARDOWN}, TEARDOWN, True, TEARDOWN),
+        "a merged branch predates Retain": ({"main": RETAIN, "side": TEARDOWN}, TEARDOWN, False, RETAIN),
+        "a rollback predates the recorded Retain": ({"old": TEARDOWN}, RETAIN, False, RETAIN),
+        "the recorded Retain was removed": ({"main": TEARDOWN}, RETAIN, True, TEARDOWN),
+        "the record lacks Retain": ({"main": RETAIN}, TEARDOWN, True, RETAIN),
+        "an invalid declaration": ({"main": None}, TEARDOWN, False, None),
+        "an invalid declaration and a recorded Retain": ({"main": None}, RETAIN, False, RETAIN),
+    },
+)
+def test_retain_applies_until_a_commit_that_had_it_removes_it(newest, recorded, inherited, policy):
+    assert decide_policy(newest, [("recorded", recorded)], lambda *_: inherited) is policy
 
 
-def test_a_recorded_teardown_policy_never_overrides_retain() -> None:
-    assert decide_policy({"old": RETAIN}, [("new", TEARDOWN)], lambda *_: True) is RETAIN
+KINDS = RecordedKinds(lambda unit: COMMAND if unit.kind == "Command" else None)
+SCRIPT = with_spec(desired(), teardown=["drop"])
+RETAINS = with_spec(SCRIPT, deletionPolicy="Retain")
+UNINSTALLED = with_identity(desired(), kind="Unknown")
+KEEPS = {"intent": DeletionIntent.RETAIN}
+
+
+def leaving(document, *deletion, **fields):
+    return replace(deleting(*deletion, **fields), spec=document.spec, resolved_spec=document.resolved_spec)
+
+
+@table(
+    "document, newest, effect",
+    {
+        "can tear down": (SCRIPT, None, LeavingEffect.TEARDOWN),
+        "cannot tear down": (desired(), None, LeavingEffect.RELEASE),
+        "cannot tear down, forward-only": (with_spec(desired(), forwardOnly=True), None, LeavingEffect.RETAIN),
+        "its driver is missing": (UNINSTALLED, None, LeavingEffect.TEARDOWN),
+        "Retain": (RETAINS, None, LeavingEffect.RETAIN),
+        "Retain was added": (SCRIPT, RETAIN, LeavingEffect.RETAIN),
+        "Retain was added to a pending teardown": (leaving(SCRIPT), RETAIN, LeavingEffect.RETAIN),
+        "Retain was added to a started teardown": (leaving(SCRIPT, STARTED), RETAIN, LeavingEffect.TEARDOWN),
+        "Retain was removed": (leaving(RETAINS, **KEEPS), TEARDOWN, LeavingEffect.TEARDOWN),
+        "Retain was removed, cannot tear down": (
+            leaving(with_spec(desired(), deletionPolicy="Retain"), **KEEPS),
+            TEARDOWN,
+            LeavingEffect.RELEASE,
+        ),
+        "a tombstone": (replace(RETAINS, lifecycle=LifecycleState.RETAINED), TEARDOWN, LeavingEffect.RETAIN),
+        "a held tombstone": (
+            apply_hold(replace(RETAINS, lifecycle=LifecycleState.RETAINED), HOLD),
+            TEARDOWN,
+            LeavingEffect.RETAIN,
+        ),
+        "a recorded release": (leaving(SCRIPT, **KEEPS), TEARDOWN, LeavingEffect.RELEASE),
+        "Retain, teardown --unit": (leaving(RETAINS, REQUESTED), None, LeavingEffect.TEARDOWN),
+        "Retain, teardown --all": (
+            leaving(RETAINS, reason=DeletionReason.DECOMMISSION, **KEEPS),
+            None,
+            LeavingEffect.RELEASE,
+        ),
+    },
+)
+def test_the_newest_policy_decides_how_a_unit_leaves(document, newest, effect):
+    kinds = replace(KINDS, policies={document.unit.uid: newest} if newest else {})
+    assert kinds.leaving_effect(document) is effect
+
+
+@table(
+    "teardown, policy",
+    {
+        "no teardown": ({}, RecoveryPolicy.MANUAL),
+        "a teardown": ({"teardown": ["drop"]}, RecoveryPolicy.MANUAL),
+        "an idempotent teardown": ({"teardown": {"command": ["drop"], "idempotent": True}}, RecoveryPolicy.CONVERGE),
+    },
+)
+def test_only_an_idempotent_teardown_is_repeated(teardown, policy):
+    assert KINDS.teardown_recovery(with_spec(desired(), idempotent=True, **teardown)) is policy
+
+
+def test_a_unit_is_not_torn_down_without_its_driver():
+    with pytest.raises(NylError) as raised:
+        KINDS.teardown_recovery(UNINSTALLED)
+    assert codes(raised.value) == ["NYL-KIND-UNKNOWN"]

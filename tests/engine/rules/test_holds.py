@@ -13,26 +13,22 @@ from nyl.engine.rules.holds import (
     with_pending,
 )
 from nyl.state.model.documents import (
-    Deletion,
-    DeletionIntent,
     DeletionReason,
     DesiredUnit,
     Hold,
     LifecycleState,
     PendingChange,
-    TeardownProgress,
 )
 from tests.engine.builders import API, DESIRED, HOLD, KEY, NOW, OTHER_KEY, S, desired
+from tests.engine.rules.tables import OMISSION, STARTED, deleting
 
 COMMAND = (API, "Command")
 OTHER_KIND = (API, "OpenTofu")
 LATER = DESIRED
-OMISSION = Deletion(DeletionReason.OMISSION, DeletionIntent.TEARDOWN)
-STARTED = replace(OMISSION, teardown=TeardownProgress.IN_PROGRESS)
 
 ACTIVE = desired()
-PENDING_TEARDOWN = desired(lifecycle=LifecycleState.DELETING, deletion=OMISSION)
-TEARING_DOWN = desired(lifecycle=LifecycleState.DELETING, deletion=STARTED)
+PENDING_TEARDOWN = deleting()
+TEARING_DOWN = deleting(STARTED)
 TOMBSTONE = desired(lifecycle=LifecycleState.RETAINED)
 EVERY_STATE = pytest.mark.parametrize("document", [ACTIVE, PENDING_TEARDOWN, TEARING_DOWN, TOMBSTONE])
 
@@ -92,6 +88,16 @@ WAITING = {
     "a creation as another kind": (NOT_CREATED, HeldDeclaration(S, OTHER_KIND, KEY), PendingChange(S, KEY)),
     "a creation with an unknown key": (NOT_CREATED, HeldDeclaration(S, COMMAND, None), None),
     "no creation": (NOT_CREATED, HeldDeclaration(S, None, None), None),
+    "a creation that was removed": (
+        with_pending(NOT_CREATED, HeldDeclaration(S, COMMAND, KEY)),
+        HeldDeclaration(S, None, None),
+        None,
+    ),
+    "it returned with an unknown key": (
+        with_pending(HELD, HeldDeclaration(S, None, None)),
+        HeldDeclaration(S, COMMAND, None),
+        None,
+    ),
 }
 
 

@@ -2,25 +2,34 @@
 
 import pytest
 
-from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.lifecycle import LifecycleChange, decide_lifecycle, is_permitted
+from nyl.engine.rules.holds import apply_hold
+from nyl.engine.rules.lifecycle import (
+    LifecycleChange,
+    LifecycleTransition,
+    decide_lifecycle,
+    is_partly_removed,
+    is_permitted,
+    successor_of,
+    with_successor,
+    without_teardown,
+    without_teardown_condition,
+)
 from nyl.state.model.documents import (
-    Deletion,
-    DeletionIntent,
     DeletionReason,
     DesiredUnit,
     LifecycleState,
     TeardownProgress,
-    TeardownRequested,
+    TeardownWait,
+    Work,
 )
-from tests.engine.builders import API, HOLD, desired
+from tests.engine.builders import API, EARLIER, HOLD, NOW, desired, failed, observed, uncertain
+from tests.engine.rules.tables import REQUEST, deleting, table
 
 SAME = (API, "Command")
 OTHER = (API, "Probe")
 LATER = ("units.gitops.nyl/v9", "Command")
-ASKED = TeardownRequested("alice", Instant.parse("2026-09-24T12:00:00Z"), "decommission")
 
 ACTIVE = desired()
 WITHOUT_UID = replace(ACTIVE, unit=replace(ACTIVE.unit, uid=None))
@@ -28,20 +37,11 @@ RETAINED = replace(ACTIVE, lifecycle=LifecycleState.RETAINED)
 HELD = replace(ACTIVE, lifecycle=LifecycleState.HELD, hold=HOLD)
 
 
-def deleting(
-    reason: DeletionReason,
-    teardown: TeardownProgress = TeardownProgress.PENDING,
-    requested: TeardownRequested | None = None,
-) -> DesiredUnit:
-    deletion = Deletion(reason, DeletionIntent.TEARDOWN, teardown, requested)
-    return replace(ACTIVE, lifecycle=LifecycleState.DELETING, deletion=deletion)
-
-
-OMITTED = deleting(DeletionReason.OMISSION)
-KIND_CHANGED = deleting(DeletionReason.KIND_CHANGE)
-STARTED = deleting(DeletionReason.OMISSION, TeardownProgress.IN_PROGRESS)
-REQUESTED = deleting(DeletionReason.TEARDOWN, requested=ASKED)
-REPLACED = deleting(DeletionReason.REPLACE, requested=ASKED)
+OMITTED = deleting()
+KIND_CHANGED = deleting(reason=DeletionReason.KIND_CHANGE)
+STARTED = deleting(teardown=TeardownProgress.IN_PROGRESS)
+REQUESTED = deleting(reason=DeletionReason.TEARDOWN, requested=REQUEST)
+REPLACED = deleting(reason=DeletionReason.REPLACE, requested=REQUEST)
 
 
 @pytest.mark.parametrize(
@@ -108,3 +108,62 @@ def test_a_deletion_records_its_reason_and_the_fate_of_the_resources(
 )
 def test_only_a_started_or_requested_teardown_needs_no_permission(document: DesiredUnit, *, permitted: bool) -> None:
     assert is_permitted(document) is permitted
+
+
+@table(
+    "document, successor, change, protected",
+    {
+        "a twin appears": (OMITTED, "store", LifecycleChange.SUCCESSOR_CHANGED, "store"),
+        "the twin remains": (deleting(successor="store"), "store", LifecycleChange.KEPT, "store"),
+        "the twin is removed": (deleting(successor="store"), None, LifecycleChange.SUCCESSOR_CHANGED, None),
+        "the teardown was requested": (REQUESTED, "store", LifecycleChange.KEPT, None),
+        "the teardown has started": (STARTED, "store", LifecycleChange.KEPT, None),
+        "the unit is active": (ACTIVE, "store", LifecycleChange.KEPT, None),
+    },
+)
+def test_a_pending_teardown_waits_while_its_twin_remains(document, successor, change, protected):
+    move = with_successor(LifecycleTransition(LifecycleChange.KEPT, document), successor)
+    assert (move.change, successor_of(move.document)) == (change, protected)
+
+
+@table(
+    "document, expected",
+    {
+        "removed from source": (STARTED, OMITTED),
+        "removed from source and requested": (deleting(requested=REQUEST, hold=True), OMITTED),
+        "a replacement": (REPLACED, ACTIVE),
+        "a tombstone": (REQUESTED, RETAINED),
+        "a tombstone with --hold": (deleting(REQUESTED.deletion, hold=True), RETAINED),
+        "teardown --all": (deleting(reason=DeletionReason.DECOMMISSION, hold=True), ACTIVE),
+        "teardown --all of a tombstone": (deleting(reason=DeletionReason.DECOMMISSION), RETAINED),
+        "held": (apply_hold(STARTED, HOLD), apply_hold(OMITTED, HOLD)),
+    },
+)
+def test_an_abandoned_teardown_restores_the_earlier_lifecycle(document, expected):
+    assert without_teardown(document) == expected
+
+
+TEARDOWN_FAILED = observed(condition=replace(failed(), work=Work.TEARDOWN))
+
+
+@table(
+    "document, known, expected",
+    {
+        "the teardown failed": (STARTED, TEARDOWN_FAILED, True),
+        "the teardown waits": (STARTED, observed(teardown=TeardownWait(EARLIER, NOW, "still there")), True),
+        "the teardown is uncertain": (STARTED, observed(condition=replace(uncertain(), work=Work.TEARDOWN)), False),
+        "only an execution failed": (STARTED, observed(condition=failed()), False),
+        "no result": (STARTED, None, False),
+        "not started": (OMITTED, TEARDOWN_FAILED, False),
+    },
+)
+def test_a_unit_is_partly_removed_once_its_teardown_had_effects(document, known, expected):
+    assert is_partly_removed(document, known) is expected
+
+
+@table(
+    "known, condition",
+    {"a teardown's": (TEARDOWN_FAILED, None), "an execution's": (observed(condition=uncertain()), uncertain())},
+)
+def test_a_returning_unit_loses_only_its_teardowns_condition(known, condition):
+    assert without_teardown_condition(known).condition == condition

@@ -2,44 +2,40 @@
 
 import pytest
 
-from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
 from nyl.engine.rules.teardown import (
     TeardownDecision,
     TeardownFacts,
     TeardownStatus,
     block_for_dependents,
     decide_teardown,
+    protected_producers,
     queued_deletions,
 )
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (
     Condition,
-    ConditionState,
     Deletion,
-    DeletionIntent,
-    DeletionReason,
-    Repair,
-    TeardownProgress,
-    TeardownRequested,
     TeardownWait,
     Work,
 )
 from nyl.units.driver import RecoveryPolicy
 from tests.engine.builders import EARLIER, KEY, NOW, OTHER_KEY, desired, observed, receipt, uncertain
 from tests.engine.builders import failed as broken
+from tests.engine.rules.tables import OMISSION, REPAIR, REQUESTED, STARTED, table
 
-ASKED = TeardownRequested("alice", Instant.parse("2026-09-24T12:00:00Z"), "decommission")
-OMISSION = Deletion(DeletionReason.OMISSION, DeletionIntent.TEARDOWN)
-STARTED = replace(OMISSION, teardown=TeardownProgress.IN_PROGRESS)
-REQUESTED = replace(OMISSION, reason=DeletionReason.REPLACE, requested=ASKED)
+TWINNED = replace(OMISSION, successor="store")
 BY_KEY = ApprovalPolicy()
 REVIEWED = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
 GIVEN = Authorization(KEY, uid="uid-cache")
-REPAIRED = observed("cache", receipt(), repair=Repair("alice", NOW, ("state", "rm", "x")))
-CONVERGE, MANUAL = RecoveryPolicy.CONVERGE, RecoveryPolicy.MANUAL
+REPAIRED = observed("cache", receipt(), repair=REPAIR)
+CONVERGE = RecoveryPolicy.CONVERGE
+RETAIN, RELEASE = LeavingEffect.RETAIN, LeavingEffect.RELEASE
+UNREVIEWED = ReviewDecision("not in the plan")
+WEB = ("web",)
 
 
 def facts(deletion: Deletion = OMISSION, condition: Condition | None = None, **fields: object) -> TeardownFacts:
@@ -53,69 +49,113 @@ def unready(deletion: Deletion, **fields: object) -> TeardownFacts:
     return facts(deletion, document=document, **fields)
 
 
-def teardown(state: ConditionState, *, retryable: bool = False) -> Condition:
-    return Condition(state, EARLIER, NOW, "exit code 7", KEY, "execution", retryable, Work.TEARDOWN)
+FAILED = replace(broken(), work=Work.TEARDOWN)
+RETRYABLE = replace(FAILED, retryable=True)
+UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
 
 
-@pytest.mark.parametrize(
-    ("case", "allowed", "status"),
-    [
-        (facts(), False, TeardownStatus.UNPERMITTED),
-        (facts(), True, TeardownStatus.READY),
-        (facts(STARTED), False, TeardownStatus.READY),
-        (facts(REQUESTED), False, TeardownStatus.READY),
-        (facts(held=True), True, TeardownStatus.HELD),
-        (facts(REQUESTED, held=True), True, TeardownStatus.HELD),
-        (facts(consumers=("web",)), True, TeardownStatus.BEHIND),
-        (facts(consumers=("web",)), False, TeardownStatus.UNPERMITTED),
-        (facts(consumers=("web",), waiting=("web",)), True, TeardownStatus.WAITING),
-        (facts(consumers=("web",), waiting=("web",)), False, TeardownStatus.WAITING),
-        (facts(effect=LeavingEffect.RETAIN), False, TeardownStatus.RETAIN),
-        (facts(effect=LeavingEffect.RELEASE), False, TeardownStatus.RELEASE),
-        (facts(effect=LeavingEffect.RETAIN, consumers=("web",)), True, TeardownStatus.BEHIND),
-        (facts(effect=LeavingEffect.RELEASE, consumers=("web",)), True, TeardownStatus.BEHIND),
-        (facts(condition=broken()), True, TeardownStatus.READY),
-        (facts(condition=uncertain()), True, TeardownStatus.UNCERTAIN),
-        (facts(condition=uncertain(), recovery=CONVERGE), True, TeardownStatus.READY),
-        (facts(REQUESTED, uncertain()), False, TeardownStatus.READY),
-        (facts(STARTED, teardown(ConditionState.FAILED)), True, TeardownStatus.FAILED),
-        (facts(STARTED, teardown(ConditionState.FAILED, retryable=True)), False, TeardownStatus.READY),
-        (facts(STARTED, teardown(ConditionState.FAILED), teardown_recovery=CONVERGE), False, TeardownStatus.READY),
-        (facts(STARTED, teardown(ConditionState.UNCERTAIN)), True, TeardownStatus.UNCERTAIN),
-        (
-            facts(STARTED, teardown(ConditionState.UNCERTAIN), teardown_recovery=CONVERGE),
-            False,
-            TeardownStatus.READY,
+@table(
+    "case, with_option, without_option",
+    {
+        "left the ownership set": (facts(), "ready", "unpermitted"),
+        "started": (facts(STARTED), "ready", "ready"),
+        "requested": (facts(REQUESTED), "ready", "ready"),
+        "retained": (facts(effect=RETAIN), "retain", "retain"),
+        "released": (facts(effect=RELEASE), "release", "release"),
+        "held": (facts(held=True), "held", "held"),
+        "held and requested": (facts(REQUESTED, held=True), "held", "held"),
+        "held and started": (facts(STARTED, held=True), "held", "held"),
+        "held and retained": (facts(effect=RETAIN, held=True), "held", "held"),
+        "held with every other obstacle": (
+            unready(OMISSION, held=True, policy=BY_KEY, observed=REPAIRED),
+            "held",
+            "held",
         ),
-        (facts(STARTED, teardown(ConditionState.UNCERTAIN), recovery=CONVERGE), True, TeardownStatus.UNCERTAIN),
-        (facts(policy=BY_KEY), True, TeardownStatus.UNAPPROVED),
-        (facts(policy=BY_KEY), False, TeardownStatus.UNPERMITTED),
-        (facts(REQUESTED, policy=BY_KEY), False, TeardownStatus.UNAPPROVED),
-        (facts(policy=BY_KEY, consumers=("web",)), True, TeardownStatus.UNAPPROVED),
-        (facts(STARTED, policy=BY_KEY), False, TeardownStatus.READY),
-        (facts(STARTED, teardown(ConditionState.FAILED, retryable=True), policy=BY_KEY), False, TeardownStatus.READY),
-        (facts(policy=BY_KEY, held=True), True, TeardownStatus.HELD),
-        (facts(policy=BY_KEY, effect=LeavingEffect.RETAIN), True, TeardownStatus.RETAIN),
-        (facts(replanned=KEY), True, TeardownStatus.UNAPPROVED),
-        (facts(observed=REPAIRED), True, TeardownStatus.UNAPPROVED),
-        (facts(observed=REPAIRED), False, TeardownStatus.UNPERMITTED),
-        (facts(REQUESTED, observed=REPAIRED), False, TeardownStatus.UNAPPROVED),
-        (facts(STARTED, observed=REPAIRED), False, TeardownStatus.UNAPPROVED),
-        (facts(observed=REPAIRED, effect=LeavingEffect.RETAIN), False, TeardownStatus.RETAIN),
-        (facts(observed=REPAIRED, effect=LeavingEffect.RELEASE), False, TeardownStatus.RELEASE),
-        (facts(observed=REPAIRED, held=True), True, TeardownStatus.HELD),
-        (unready(OMISSION), True, TeardownStatus.UNREADY),
-        (unready(REQUESTED), False, TeardownStatus.UNREADY),
-        (unready(OMISSION), False, TeardownStatus.UNPERMITTED),
-        (unready(STARTED), False, TeardownStatus.READY),
-        (unready(OMISSION, policy=BY_KEY), True, TeardownStatus.UNREADY),
-        (unready(OMISSION, consumers=("web",)), True, TeardownStatus.UNREADY),
-        (unready(OMISSION, held=True), True, TeardownStatus.HELD),
-        (unready(OMISSION, effect=LeavingEffect.RELEASE), True, TeardownStatus.RELEASE),
-    ],
+        "a consumer is leaving": (facts(consumers=WEB), "behind", "unpermitted"),
+        "a consumer's teardown waits": (facts(consumers=WEB, waiting=WEB), "waiting", "waiting"),
+        "retained, and a consumer is leaving": (facts(effect=RETAIN, consumers=WEB), "behind", "behind"),
+        "released, and a consumer is leaving": (facts(effect=RELEASE, consumers=WEB), "behind", "behind"),
+        "released, but it protects a producer": (
+            facts(effect=RELEASE, protects=("db",)),
+            "has-producers",
+            "has-producers",
+        ),
+        "it has a twin": (facts(TWINNED), "unrequested", "unrequested"),
+        "it has a twin, requested": (facts(replace(REQUESTED, successor="store")), "ready", "ready"),
+        "it has a twin, retained": (facts(TWINNED, effect=RETAIN), "retain", "retain"),
+        "never succeeded": (facts(unproven=True), "unrequested", "unrequested"),
+        "never succeeded, requested": (facts(REQUESTED, unproven=True), "ready", "ready"),
+        "killed before its first result": (facts(observed=None, unproven=True), "unrequested", "unrequested"),
+        "not in the reviewed plan": (facts(review=UNREVIEWED), "unapproved", "unapproved"),
+        "not in the reviewed plan, started": (facts(STARTED, review=UNREVIEWED), "unapproved", "unapproved"),
+        "not in the reviewed plan, released": (facts(effect=RELEASE, review=UNREVIEWED), "unapproved", "unapproved"),
+        "its execution failed": (facts(condition=broken()), "ready", "unpermitted"),
+        "its execution is uncertain": (facts(condition=uncertain()), "uncertain", "uncertain"),
+        "its idempotent execution is uncertain": (
+            facts(condition=uncertain(), recovery=CONVERGE),
+            "ready",
+            "unpermitted",
+        ),
+        "its execution is uncertain, requested": (facts(REQUESTED, uncertain()), "ready", "ready"),
+        "its teardown failed": (facts(STARTED, FAILED), "failed", "failed"),
+        "its teardown failed, retryable": (facts(STARTED, RETRYABLE), "ready", "ready"),
+        "its idempotent teardown failed": (facts(STARTED, FAILED, teardown_recovery=CONVERGE), "ready", "ready"),
+        "its teardown is uncertain": (facts(STARTED, UNCERTAIN), "uncertain", "uncertain"),
+        "its idempotent teardown is uncertain": (
+            facts(STARTED, UNCERTAIN, teardown_recovery=CONVERGE),
+            "ready",
+            "ready",
+        ),
+        "only its execution is idempotent": (facts(STARTED, UNCERTAIN, recovery=CONVERGE), "uncertain", "uncertain"),
+        "manual approval": (facts(policy=BY_KEY), "unapproved", "unpermitted"),
+        "manual approval, requested": (facts(REQUESTED, policy=BY_KEY), "unapproved", "unapproved"),
+        "manual approval, and a consumer is leaving": (
+            facts(policy=BY_KEY, consumers=WEB),
+            "unapproved",
+            "unpermitted",
+        ),
+        "manual approval, started": (facts(STARTED, policy=BY_KEY), "ready", "ready"),
+        "manual approval, retried": (facts(STARTED, RETRYABLE, policy=BY_KEY), "ready", "ready"),
+        "manual approval, retained": (facts(policy=BY_KEY, effect=RETAIN), "retain", "retain"),
+        "its plan differs from the approved one": (facts(replanned=KEY), "unapproved", "unpermitted"),
+        "repaired": (facts(observed=REPAIRED), "unapproved", "unpermitted"),
+        "repaired, requested": (facts(REQUESTED, observed=REPAIRED), "unapproved", "unapproved"),
+        "repaired, started": (facts(STARTED, observed=REPAIRED), "unapproved", "unapproved"),
+        "repaired, retained": (facts(observed=REPAIRED, effect=RETAIN), "retain", "retain"),
+        "repaired, released": (facts(observed=REPAIRED, effect=RELEASE), "release", "release"),
+        "incomplete": (unready(OMISSION), "unready", "unpermitted"),
+        "incomplete, requested": (unready(REQUESTED), "unready", "unready"),
+        "incomplete, started": (unready(STARTED), "ready", "ready"),
+        "incomplete, manual approval": (unready(OMISSION, policy=BY_KEY), "unready", "unpermitted"),
+        "incomplete, and a consumer is leaving": (unready(OMISSION, consumers=WEB), "unready", "unpermitted"),
+        "incomplete, released": (unready(OMISSION, effect=RELEASE), "release", "release"),
+    },
 )
-def test_the_decision_for_a_deleted_unit(case: TeardownFacts, *, allowed: bool, status: TeardownStatus) -> None:
-    assert decide_teardown(case, allow_teardown=allowed).status is status
+def test_a_leaving_units_status_with_and_without_allow_teardown(case, with_option, without_option):
+    assert decide_teardown(case, allow_teardown=True).status.value == with_option
+    assert decide_teardown(case, allow_teardown=False).status.value == without_option
+
+
+@table("approval, recorded", {"this incarnation": (GIVEN, GIVEN), "another one": (replace(GIVEN, uid="old"), None)})
+def test_a_teardown_starts_within_its_approval_and_reviewed_limit(approval, recorded):
+    limit = ChangeLimit(KEY)
+    decision = decide_teardown(facts(review=ReviewDecision(limit=limit)), allow_teardown=True, approval=approval)
+    assert (decision.approval, decision.limit) == (recorded, limit)
+
+
+@table(
+    "keeping, protected",
+    {
+        "all are torn down": ("", {}),
+        "a retained consumer": ("web", {"web": ("db",)}),
+        "a chain of retained consumers": ("db web", {"db": ("net",), "web": ("db",)}),
+        "the producers are released too": ("net db web", {}),
+        "only the producer is retained": ("net", {}),
+    },
+)
+def test_a_retained_unit_is_released_only_with_its_producers(keeping, protected):
+    needs, kept = {"net": set(), "db": {"net"}, "web": {"db"}}, set(keeping.split())
+    assert protected_producers(needs, needs, kept, needs.keys() - kept) == protected
 
 
 def test_a_teardown_that_could_not_complete_starts_once_an_operator_accepts_that() -> None:

@@ -4,17 +4,17 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.lifecycle import after_removal
 from nyl.engine.rules.teardown import (
     TeardownDecision,
     TeardownIntent,
     TeardownStatus,
-    is_owned,
+    owned_kinds,
     rejected_teardowns,
     with_teardown_request,
 )
 from nyl.state.model.documents import (
-    Deletion,
     DeletionIntent,
     DeletionReason,
     DesiredUnit,
@@ -23,10 +23,10 @@ from nyl.state.model.documents import (
     TeardownRequested,
 )
 from tests.engine.builders import HOLD, NOW, S, desired
+from tests.engine.rules.tables import OMISSION, deleting, table
 
 ASKED = TeardownRequested("alice", NOW, "broken")
 NAMED, HELD_AFTER, ALL = TeardownIntent(ASKED), TeardownIntent(ASKED, hold=True), TeardownIntent(ASKED, everything=True)
-OMISSION = Deletion(DeletionReason.OMISSION, DeletionIntent.TEARDOWN)
 
 ACTIVE = desired()
 HELD = replace(ACTIVE, lifecycle=LifecycleState.HELD, hold=HOLD)
@@ -51,6 +51,13 @@ TEARDOWN, RETAIN = LeavingEffect.TEARDOWN, LeavingEffect.RETAIN
         (LEFT, NAMED, TEARDOWN, ("deleting", "omission", "teardown", False)),
         (LEFT, ALL, TEARDOWN, ("deleting", "omission", "teardown", False)),
         (KEPT, NAMED, RETAIN, ("deleting", "teardown", "teardown", False)),
+        (
+            replace(LEFT, deletion=replace(OMISSION, hold=True)),
+            NAMED,
+            TEARDOWN,
+            ("deleting", "omission", "teardown", True),
+        ),
+        (deleting(reason=DeletionReason.KIND_CHANGE), ALL, TEARDOWN, ("deleting", "kind-change", "teardown", True)),
         (HELD, NAMED, TEARDOWN, ("held", "replace", "teardown", False)),
         (LEAVING, NAMED, TEARDOWN, ("held", "teardown", "teardown", False)),
     ],
@@ -102,12 +109,22 @@ def test_a_unit_without_an_incarnation_can_only_be_held(wish: TeardownIntent, st
     assert with_teardown_request(document, wish, TEARDOWN).lifecycle.value == state
 
 
-@pytest.mark.parametrize(
-    ("document", "owned"),
-    [(ACTIVE, True), (HELD, True), (LEAVING, False), (LEFT, False), (RETAINED, False)],
+@table(
+    "document, owned",
+    {
+        "active": (ACTIVE, True),
+        "held": (HELD, True),
+        "held with a pending change": (replace(HELD, hold=replace(HOLD, pending=PendingChange(S))), True),
+        "held with a pending deletion": (LEAVING, False),
+        "leaving": (LEFT, False),
+        "being replaced": (deleting(reason=DeletionReason.REPLACE), True),
+        "held after its teardown": (deleting(reason=DeletionReason.DECOMMISSION, hold=True), True),
+        "a tombstone": (RETAINED, False),
+        "a held tombstone": (apply_hold(RETAINED, HOLD), False),
+    },
 )
 def test_documents_record_whether_their_unit_is_in_the_ownership_set(document: DesiredUnit, *, owned: bool) -> None:
-    assert is_owned(document) is owned
+    assert ("db" in owned_kinds({"db": document})) is owned
 
 
 def test_once_it_is_deleted_a_unit_that_is_to_be_held_has_a_held_file_without_an_incarnation() -> None:
@@ -128,5 +145,8 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
         "free": TeardownDecision(TeardownStatus.READY),
         "unready": TeardownDecision(TeardownStatus.UNREADY),
         "later": TeardownDecision(TeardownStatus.WAITING, others=("site",)),
+        "twin": TeardownDecision(TeardownStatus.UNREQUESTED),
+        "retained": TeardownDecision(TeardownStatus.HAS_PRODUCERS),
+        "denied": TeardownDecision(TeardownStatus.READY),
     }
-    assert rejected_teardowns(decisions) == {"top", "middle", "base", "lost", "unready"}
+    assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later"}
