@@ -2,10 +2,25 @@
 
 import pytest
 
-from nyl.engine.rules.decision import Decision, DecisionStatus, decide, decide_unevaluated, outdated_reason
-from nyl.state.model.documents import ObservedUnit
+from nyl.core.structs import replace
+from nyl.engine.rules.decision import (
+    Decision,
+    DecisionStatus,
+    decide,
+    decide_blocked,
+    decide_rerun,
+    decide_unevaluated,
+    is_reverted_failure,
+    key_for_receipt,
+    outdated_reason,
+    without_sensitive_values,
+)
+from nyl.engine.rules.execution_key import execution_key
+from nyl.state.model.documents import InputRecord, ObservedUnit, Work
 from nyl.units.driver import RecoveryPolicy
-from tests.engine.builders import KEY, OTHER_KEY, failed, observed, receipt, uncertain
+from nyl.units.outcomes import NotApplied, Unknown
+from tests.engine.builders import COMMAND, EARLIER, KEY, OTHER_KEY, RUN, desired, failed, observed, receipt, uncertain
+from tests.engine.rules.tables import UNSTARTED, table, with_spec
 
 MANUAL, CONVERGE, INSPECT = RecoveryPolicy.MANUAL, RecoveryPolicy.CONVERGE, RecoveryPolicy.INSPECT
 CURRENT, READY = DecisionStatus.CURRENT, DecisionStatus.READY
@@ -98,3 +113,96 @@ def test_without_a_fingerprint_no_receipt_is_called_current(
 def test_an_outdated_receipt_reports_the_known_reasons() -> None:
     assert outdated_reason(receipt(behavior_version=3), 4) == "driver behavior version changed from 3 to 4"
     assert outdated_reason(receipt(behavior_version=3), 3) == "execution inputs changed"
+
+
+APPLIED = observed(receipt=receipt())
+
+
+@table(
+    "condition, status",
+    {
+        "reverted, and cleared for a retry": (None, READY),
+        "reverted after an idempotent failure": (failed(retryable=True, key=OTHER_KEY), READY),
+        "reverted after a failure that is not idempotent": (failed(key=OTHER_KEY), DecisionStatus.FAILED),
+    },
+)
+def test_the_old_receipt_is_not_current_after_an_attempt(condition, status):
+    assert decide(KEY, 1, replace(APPLIED, condition=condition), MANUAL, attempted=True).status is status
+
+
+STOPPED = replace(APPLIED, condition=replace(UNSTARTED, execution_key=OTHER_KEY))
+
+
+@table(
+    "key, known, attempted, expected",
+    {
+        "reverted": (KEY, STOPPED, False, True),
+        "an earlier attempt had started": (KEY, STOPPED, True, False),
+        "the failure had started": (KEY, replace(APPLIED, condition=failed(key=OTHER_KEY)), False, False),
+        "not reverted": (OTHER_KEY, STOPPED, False, False),
+        "a rerun of the same inputs failed": (KEY, replace(APPLIED, condition=UNSTARTED), False, False),
+        "never succeeded": (KEY, replace(STOPPED, receipt=None), False, False),
+    },
+)
+def test_a_revert_clears_only_a_failure_without_effects(key, known, attempted, expected):
+    assert is_reverted_failure(key, known, attempted=attempted) is expected
+
+
+@table(
+    "inspected, status",
+    {"no effects": (NotApplied(), READY), "unknown effects": (Unknown("timed out"), DecisionStatus.UNCERTAIN)},
+)
+def test_an_inspected_unit_runs_again_only_if_it_had_no_effects(inspected, status):
+    decision = decide(KEY, 1, observed(condition=uncertain()), INSPECT, inspected)
+    assert (decision.status, decision.inspecting) == (status, False)
+
+
+@table(
+    "condition, status",
+    {
+        "no condition": (None, DecisionStatus.BLOCKED),
+        "failed": (failed(), DecisionStatus.BLOCKED),
+        "uncertain": (uncertain(), DecisionStatus.UNCERTAIN),
+        "an uncertain teardown": (replace(uncertain(), work=Work.TEARDOWN), DecisionStatus.BLOCKED),
+    },
+)
+def test_a_missing_producer_does_not_hide_an_uncertain_execution(condition, status):
+    assert decide_blocked("waits for net", observed(condition=condition)).status is status
+
+
+@table(
+    "status, runs, expected",
+    {
+        "the dependency has not run": (CURRENT, {"net": EARLIER}, CURRENT),
+        "the dependency was renamed": (CURRENT, {"network": EARLIER}, CURRENT),
+        "the dependency ran again": (CURRENT, {"net": RUN}, READY),
+        "a failed consumer still waits": (DecisionStatus.FAILED, {"net": RUN}, DecisionStatus.FAILED),
+    },
+)
+def test_a_current_unit_follows_its_rerun_dependency(status, runs, expected):
+    known = observed(receipt=receipt(dependency_runs={"net": EARLIER}))
+    assert decide_rerun(Decision(status), InputRecord(dependency_runs=runs), known).status is expected
+
+
+PLAIN, SENSITIVE = {"type": "string"}, {"type": "string", "sensitive": True}
+
+
+@table(
+    "spec, change, is_current",
+    {
+        "a script": ({}, {}, True),
+        "an idempotent script": ({"idempotent": True}, {}, False),
+        "a script with another command": ({}, {"command": ["./new.sh"]}, False),
+    },
+)
+def test_marking_an_output_as_sensitive_does_not_rerun_an_unsafe_unit(spec, change, is_current):
+    before = {"command": ["./db.sh"], "outputs": {"password": PLAIN}, **spec}
+    after = before | {"outputs": {"password": SENSITIVE}} | change
+    known = receipt(execution_key(COMMAND, before, InputRecord()))
+    assert (key_for_receipt(COMMAND, after, InputRecord(), known) == known.execution_key) is is_current
+
+
+def test_an_output_that_becomes_sensitive_leaves_the_receipt():
+    document = with_spec(desired(), outputs={"host": PLAIN, "password": SENSITIVE})
+    known = observed(receipt=receipt(outputs={"host": "db", "password": "secret"}))
+    assert without_sensitive_values({"db": document}, {"db": known})["db"].receipt.outputs == {"host": "db"}

@@ -7,9 +7,11 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit
+from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from tests.engine.builders import KEY, OTHER_KEY
+from tests.engine.rules.tables import REPAIR, table
 
 CURRENT, READY, DRIFTED = (
     Decision(DecisionStatus.CURRENT),
@@ -35,6 +37,8 @@ MANUAL = replace(PLAIN, decision=READY, keyed=False, policy=ApprovalPolicy())
 STRICT = replace(MANUAL, policy=ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True))
 CHANGED = replace(PLAIN, decision=READY, keyed=False)
 AUTOMATIC = replace(CHANGED, replanned=DIGEST)
+WHEN_DESTRUCTIVE = replace(CHANGED, policy=ApprovalPolicy(destructive_only=True))
+UNREVIEWED = replace(CHANGED, review=ReviewDecision("not in the plan"))
 
 
 def drifted(candidate: Candidate = PLAIN, **fields: Any) -> Candidate:
@@ -127,6 +131,10 @@ CASES: list[tuple[str, Candidate, RunRules, DecisionStatus, str]] = [
         DecisionStatus.READY,
         "",
     ),
+    ("approval only when destructive", WHEN_DESTRUCTIVE, RunRules(), DecisionStatus.READY, ""),
+    ("not in the reviewed plan", UNREVIEWED, RunRules(), AWAITING, ""),
+    ("not in the reviewed plan, approved", UNREVIEWED, REVIEWED, AWAITING, ""),
+    ("drifted, in a command that repairs no drift", drifted(), RunRules(repairs=False), DRIFTED, ""),
     ("another try that is safe", drifted(decision=RETRY), RunRules(), DecisionStatus.READY, "may be retried"),
 ]
 
@@ -151,16 +159,57 @@ def test_neither_force_nor_approval_removes_a_blocker(status: DecisionStatus) ->
     assert permit(drifted(decision=decision), rules) == decision
 
 
-def test_consumers_read_a_drifted_unit_unless_it_is_repaired_first() -> None:
-    assert permit(drifted(UNSAFE), RunRules()).readable
-    assert permit(drifted(), REPAIRS_NOTHING).readable
-    assert not permit(drifted(), RunRules()).readable
+@table(
+    "candidate, rules, readable",
+    {
+        "drifted, awaiting approval": (drifted(UNSAFE), RunRules(), True),
+        "drifted, manual repair": (drifted(), REPAIRS_NOTHING, True),
+        "drifted, repaired first": (drifted(), RunRules(), False),
+        "forced, awaiting approval": (UNSAFE, FORCED, True),
+        "changed, awaiting approval": (drifted(UNSAFE, decision=READY, keyed=False), RunRules(local=True), False),
+        "a failed repair, awaiting approval": (drifted(UNSAFE, decision=RETRY), RunRules(), False),
+        "manual and forced after a failure": (replace(MANUAL, decision=RETRY), FORCED, False),
+    },
+)
+def test_consumers_read_only_a_current_receipt(candidate, rules, readable):
+    assert permit(candidate, rules).readable is readable
 
 
-def test_consumers_do_not_read_a_changed_unit_that_waits_for_an_approval() -> None:
-    waiting = permit(drifted(UNSAFE, decision=READY, keyed=False), RunRules(local=True))
-    assert waiting.status is AWAITING
-    assert not waiting.readable
+LIMIT = ChangeLimit(DIGEST)
+
+
+@table(
+    "candidate, rules, limit",
+    {
+        "no policy or plan": (CHANGED, RunRules(), None),
+        "a reviewed plan": (replace(CHANGED, review=ReviewDecision(limit=LIMIT)), RunRules(), LIMIT),
+        "a reviewed plan, approved": (replace(MANUAL, review=ReviewDecision(limit=LIMIT)), APPROVED, LIMIT),
+        "when destructive": (WHEN_DESTRUCTIVE, RunRules(), ChangeLimit(non_destructive=True)),
+        "when destructive, approved": (WHEN_DESTRUCTIVE, APPROVED, None),
+        "when destructive, approved for another key": (WHEN_DESTRUCTIVE, OUTDATED, ChangeLimit(non_destructive=True)),
+        "when destructive, with a reviewed plan": (
+            replace(WHEN_DESTRUCTIVE, review=ReviewDecision(limit=LIMIT)),
+            RunRules(),
+            replace(LIMIT, non_destructive=True),
+        ),
+    },
+)
+def test_a_unit_starts_with_the_limits_of_its_plan_and_approval_policy(candidate, rules, limit):
+    assert permit(candidate, rules).limit == limit
+
+
+@table(
+    "candidate, unsafe",
+    {
+        "idempotent": (PLAIN, False),
+        "not idempotent": (UNSAFE, True),
+        "manual approval": (replace(PLAIN, policy=ApprovalPolicy()), True),
+        "repaired": (replace(PLAIN, repair=REPAIR), True),
+        "manual approval, to be inspected": (replace(MANUAL, decision=replace(READY, inspecting=True)), True),
+    },
+)
+def test_a_decision_reports_whether_a_rerun_needs_approval(candidate, unsafe):
+    assert permit(candidate, RunRules()).unsafe is unsafe
 
 
 def test_an_inspection_has_no_effect_and_needs_no_approval() -> None:
@@ -180,8 +229,17 @@ def test_a_decision_reports_why_its_unit_runs() -> None:
     assert not permit(PLAIN, FORCED).drifted
 
 
-def test_a_change_puts_right_what_drifted_too_unless_the_environment_leaves_drift() -> None:
-    changed = drifted(PLAIN, decision=READY, keyed=False)
-    assert permit(changed, RunRules()).restores
-    assert not permit(changed, RunRules(drift_repair=DriftRepair.MANUAL)).restores
-    assert not permit(CHANGED, RunRules()).restores
+@table(
+    "candidate, rules, restores",
+    {
+        "changed": (CHANGED, RunRules(), False),
+        "changed and forced": (CHANGED, FORCED, True),
+        "changed and drifted": (drifted(CHANGED), RunRules(), True),
+        "changed and drifted, manual repair": (drifted(CHANGED), REPAIRS_NOTHING, False),
+        "drifted": (drifted(), RunRules(), True),
+        "forced": (PLAIN, FORCED, True),
+        "a retried repair, manual repair": (drifted(decision=RETRY), REPAIRS_NOTHING, True),
+    },
+)
+def test_manual_changes_are_reverted_only_by_a_drift_repair_or_reapply(candidate, rules, restores):
+    assert permit(candidate, rules).restores is restores
