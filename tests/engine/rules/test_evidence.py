@@ -20,7 +20,7 @@ TEARDOWN = replace(SUCCESS, work=Work.TEARDOWN)
         "another incarnation": (SUCCESS, with_identity(desired(), uid="new"), "executed", False),
         "a held unit": (SUCCESS, apply_hold(desired(), HOLD), "executed", False),
         "a removed unit": (SUCCESS, None, "executed", False),
-        "a failure next to an old receipt": (
+        "a failed update": (
             Checkpoint(observed("db", receipt(), failed())),
             desired(),
             "failed",

@@ -3,6 +3,8 @@
 import pytest
 
 from nyl.core.structs import replace
+from nyl.engine.rules.attempts import has_attempt, last_success, producers_of, start_record
+from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.takeover import (
     DeadRunCause,
     DeadRunEntry,
@@ -11,11 +13,13 @@ from nyl.engine.rules.takeover import (
     decide_import,
     inherited_entries,
     runs_needed,
+    take_over,
 )
 from nyl.state.model.coordination import Break, Checkpoint, RunState
 from nyl.state.model.documents import Condition, LifecycleState, TeardownWait, Work
 from tests.engine.builders import (
     EARLIER,
+    HOLD,
     KEY,
     NOW,
     OTHER_KEY,
@@ -26,8 +30,10 @@ from tests.engine.builders import (
     observed,
     receipt,
     run_ref,
+    snapshot,
     uncertain,
 )
+from tests.engine.rules.tables import REQUESTED, STARTED, UNSTARTED, deleting, table, with_identity, with_spec
 
 DELETING = replace(desired(), lifecycle=LifecycleState.DELETING)
 COMPLETED = checkpoint(observed(receipt=receipt()))
@@ -39,6 +45,7 @@ TORN_DOWN = Checkpoint(observed(), work=Work.TEARDOWN, removed=True)
 WAITS = Checkpoint(observed(teardown=TeardownWait(EARLIER, NOW, "still there")), work=Work.TEARDOWN)
 NOT_TORN_DOWN = Checkpoint(observed(condition=replace(failed(), work=Work.TEARDOWN)), work=Work.TEARDOWN)
 HALF_TORN_DOWN = Checkpoint(observed(condition=replace(uncertain(), work=Work.TEARDOWN)), work=Work.TEARDOWN)
+UNSTARTED_TEARDOWN = replace(COMPLETED, work=Work.TEARDOWN, effects=False)
 WITH_OTHER_INPUTS = f"run {EARLIER} executed it with inputs that have since changed"
 UNKNOWN = observed(condition=uncertain())
 
@@ -87,6 +94,7 @@ def entry(left: Checkpoint | None = None, ending: DeadRunCause = DeadRunCause.BR
         ),
         pytest.param(TORN_DOWN, None, ImportDecision(ImportOutcome.REMOVED), id="a complete teardown"),
         pytest.param(WAITS, None, ImportDecision(ImportOutcome.TEARING_DOWN), id="an unfinished teardown"),
+        pytest.param(UNSTARTED_TEARDOWN, None, ImportDecision(ImportOutcome.PENDING), id="a teardown without effects"),
         pytest.param(NOT_TORN_DOWN, None, ImportDecision(ImportOutcome.FAILED), id="a teardown that failed"),
         pytest.param(
             HALF_TORN_DOWN, None, ImportDecision(ImportOutcome.UNCERTAIN), id="a teardown with an uncertain outcome"
@@ -196,3 +204,84 @@ def test_evidence_of_an_uncertain_units_outcome_is_needed(
 
 def test_nothing_is_needed_for_a_unit_that_is_deleted() -> None:
     assert runs_needed({EARLIER: run_ref(left={"db": COMPLETED})}, {"db": None}) == frozenset()
+
+
+V1, APPLIED = with_spec(desired(), dependsOn=["one"]), COMPLETED.observed
+V2 = start_record(with_spec(desired(key=OTHER_KEY), dependsOn=["two"]), V1, APPLIED)
+FAILED = checkpoint(replace(APPLIED, condition=failed(retryable=True, key=OTHER_KEY)))
+STOPPED = checkpoint(replace(APPLIED, condition=UNSTARTED))
+UPDATED = checkpoint(observed(receipt=receipt(OTHER_KEY, run=RUN)))
+
+
+def version_3(after):
+    """Return the start record that follows version 2 and its result."""
+    return start_record(with_spec(desired(key="third"), dependsOn=["three"]), V2, after.observed)
+
+
+def imported(*runs, stored=V1, recorded=APPLIED, key=KEY, newer=()):
+    """Return the documents after importing dead runs, oldest first. Each is a start record and its checkpoint."""
+    refs = {}
+    for number, (document, left) in enumerate(runs):
+        ended = {"left": {"db": left}} if left else {"executing": ["db"]}
+        refs[f"run-{number}"] = run_ref(f"run-{number}", started={"db": document}, after=list(refs), **ended)
+    state = snapshot((stored, recorded))
+    settled = take_over(state, refs, (), {run: {"db"} for run in newer}, NOW).settle("db", key, state)
+    if settled is None:
+        return stored, recorded
+    return settled.document, settled.checkpoint.observed if settled.checkpoint else recorded
+
+
+@table(
+    "runs, attempted, producers",
+    {
+        "killed": ([(V2, None)], True, "one two"),
+        "failed": ([(V2, FAILED)], True, "one two"),
+        "stopped before its first effect": ([(V2, STOPPED)], False, "one"),
+        "succeeded with reverted inputs": ([(V2, UPDATED)], True, "one two"),
+        "succeeded without effects": ([(V2, replace(UPDATED, effects=False))], False, "one"),
+        "failed, then stopped": ([(V2, FAILED), (version_3(FAILED), STOPPED)], True, "one two"),
+        "killed, then stopped": ([(V2, None), (version_3(FAILED), STOPPED)], True, "one two"),
+        "stopped twice": ([(V2, STOPPED), (version_3(FAILED), STOPPED)], False, "one"),
+        "succeeded, then killed": ([(V2, UPDATED), (version_3(UPDATED), None)], True, "one three two"),
+    },
+)
+def test_a_dead_runs_attempts_survive_a_revert(runs, attempted, producers):
+    documents = imported(*runs)
+    assert (has_attempt(*documents), last_success(*documents).execution_key) == (attempted, KEY)
+    assert sorted(each.unit for each in producers_of(*documents)) == producers.split()
+
+
+def test_an_outdated_dead_run_leaves_no_attempt():
+    assert not has_attempt(*imported((V2, FAILED), (version_3(FAILED), STOPPED), newer=["run-0"]))
+
+
+@table(
+    "document, left, deletion, is_uncertain",
+    {
+        "killed during the teardown": (deleting(STARTED), None, STARTED, True),
+        "killed during a requested teardown": (deleting(REQUESTED), None, REQUESTED, True),
+        "killed while it only planned": (deleting(), None, None, False),
+        "failed before its first effect": (deleting(STARTED), UNSTARTED_TEARDOWN, deleting().deletion, False),
+    },
+)
+def test_a_dead_runs_teardown_continues_only_if_it_had_started(document, left, deletion, is_uncertain):
+    after, known = imported((document, left))
+    assert (after.deletion, known.condition is not None) == (deletion, is_uncertain)
+
+
+@table("stored", {"not recorded": None, "recorded without an incarnation": with_identity(V1, uid=None)})
+def test_a_new_unit_keeps_its_uid_if_its_result_is_dropped(stored):
+    document, known = imported((V1, HARMLESS), stored=stored, recorded=None, key=OTHER_KEY)
+    assert (document.unit.uid, known) == (V1.unit.uid, None)
+
+
+@table("stored, lifecycle", {"held": (apply_hold(V1, HOLD), "held"), "active": (V1, "active")})
+def test_an_import_keeps_a_stored_hold(stored, lifecycle):
+    document, _ = imported((V2, None), stored=stored)
+    assert (document.lifecycle, document.hold) == (lifecycle, stored.hold)
+
+
+def test_an_uncertain_unit_keeps_its_claims_and_teardown_wait():
+    recorded = replace(WAITS.observed, claims={"state": "one"})
+    _, known = imported((deleting(STARTED), None), recorded=recorded)
+    assert replace(known, condition=None) == recorded

@@ -1,8 +1,7 @@
 """What is known of every unit while a run works."""
 
-import pytest
-
 from nyl.core.structs import replace
+from nyl.engine.rules.holds import DeclaredKinds, apply_hold
 from nyl.engine.rules.ledger import Ledger, written_documents
 from nyl.state.model.documents import Data, LifecycleState, Provenance
 from nyl.state.model.snapshot import StateSnapshot
@@ -12,6 +11,7 @@ from tests.engine.builders import (
     OBSERVED,
     OTHER_KEY,
     RUN,
+    S,
     checkpoint,
     desired,
     failed,
@@ -19,6 +19,7 @@ from tests.engine.builders import (
     receipt,
     snapshot,
 )
+from tests.engine.rules.tables import REQUEST, deleting, table
 
 STORED = observed(receipt=receipt(artifacts={"plan": KEY}))
 FRESH = observed(receipt=receipt(OTHER_KEY, run=RUN))
@@ -60,16 +61,50 @@ def test_an_artifact_of_this_run_comes_before_the_stored_one() -> None:
     assert known.artifact("db", "plan") == {"new": 1}
 
 
-@pytest.mark.parametrize("state", list(LifecycleState))
-def test_a_recorded_hold_holds(state: LifecycleState) -> None:
-    known = Ledger(snapshot((desired(lifecycle=state), STORED)), stored)
-    assert known.is_held("db") is (state is LifecycleState.HELD)
+@table(
+    "document, fields, held",
+    {
+        "active": (desired(), {}, False),
+        "leaving": (deleting(), {}, False),
+        "a recorded hold": (apply_hold(desired(), HOLD), {}, True),
+        "a hold sent to the run": (desired(), {"holds": {"db": HOLD}}, True),
+        "a hold sent for its former name": (desired(), {"holds": {"old": HOLD}, "renames": {"old": "db"}}, True),
+        "a hold sent for another unit": (desired(), {"holds": {"web": HOLD}}, False),
+    },
+)
+def test_a_hold_applies_whether_it_was_recorded_or_sent(document, fields, held):
+    assert Ledger(snapshot((document, STORED)), stored, **fields).is_held("db") is held
 
 
-def test_a_hold_that_was_sent_holds() -> None:
-    known = ledger()
-    known.holds["db"] = HOLD
-    assert known.is_held("db")
+@table("replaced, held", {"held": (apply_hold(desired(), HOLD), True), "active": (desired(), False)})
+def test_a_renamed_unit_inherits_the_hold_of_the_record_that_it_replaces(replaced, held):
+    newer = snapshot((desired("old"), None), (replaced, None))
+    assert replace(ledger(), renames={"old": "db", "a": "b"}).overlay(newer).is_held("db") is held
+
+
+@table(
+    "document, holds, is_held",
+    {
+        "removed": (deleting(), {}, False),
+        "removed with --hold": (deleting(requested=REQUEST, hold=True), {}, True),
+        "held during the run that removed it": (deleting(), {"db": HOLD}, True),
+    },
+)
+def test_a_removed_unit_keeps_only_a_held_document_without_an_incarnation(document, holds, is_held):
+    known = Ledger(snapshot((document, STORED)), stored, holds=holds)
+    known.remove("db")
+    known.write_holds(DeclaredKinds(S, {}))
+    wanted, seen = written_documents(known)
+    kept = wanted["db"] and (wanted["db"].lifecycle, wanted["db"].unit.uid, wanted["db"].spec)
+    assert kept == ((LifecycleState.HELD, None, document.spec) if is_held else None)
+    assert (seen, known.observed_of("db")) == ({"db": None}, None)
+
+
+def test_a_withdrawn_teardown_request_restores_the_earlier_document():
+    known, changed = ledger(), desired("web", OTHER_KEY)
+    known.desired |= {"db": deleting(), "web": deleting(name="web")}
+    known.take_back(["db", "web"], {"web": changed})
+    assert known.recorded == {"db": desired(), "web": changed}
 
 
 def test_only_documents_that_differ_are_written() -> None:

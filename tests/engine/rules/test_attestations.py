@@ -1,0 +1,133 @@
+"""A pass becomes pending when a direct or indirect dependency executes after it."""
+
+from nyl.core.clock import Instant
+from nyl.core.structs import replace
+from nyl.engine.model.results import AttestationStatus
+from nyl.engine.rules.attestations import (
+    Dependencies,
+    UnitAttestations,
+    declared_reports,
+    environment_attestation_reports,
+    merge_results,
+    settle,
+    upstream_runs,
+)
+from nyl.state.model.attestations import (
+    ENVIRONMENT_SCOPE,
+    Attestation,
+    AttestationResult,
+    Attestations,
+    Subject,
+    receipt_subject,
+    receipts_digest,
+)
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import EnvironmentRecord
+from tests.engine.builders import EARLIER, NOW, RUN, S, desired, failed, observed, receipt, run_ref, snapshot
+from tests.engine.rules.tables import table, with_spec
+
+PASS, FAIL = (Attestation(result, NOW, "driver") for result in (AttestationResult.PASS, AttestationResult.FAIL))
+PASSED, FAILED, PENDING = AttestationStatus.PASS, AttestationStatus.FAIL, AttestationStatus.PENDING
+SPEC = {"attestations": [{"name": "qa"}]}
+NEEDS = {"db": [], "web": ["db"], "smoke": ["web", {"environment": "infra", "unit": "other"}], "other": []}
+RECEIPTS = {name: observed(name, receipt()) for name in NEEDS}
+SUBJECT = receipt_subject(RECEIPTS["smoke"])
+
+
+def state(result=PASS, **fields):
+    """Return a state in which `smoke` depends on `web`, and `web` on `db`."""
+    units = ((with_spec(desired(name), dependsOn=needs), RECEIPTS[name]) for name, needs in NEEDS.items())
+    return snapshot(*units, attestations={"smoke": Attestations(SUBJECT, {"qa": result}, **fields)})
+
+
+def ran(**runs):
+    """Return a checkpoint with a pass for each unit, from the given run."""
+    found = {name: observed(name, receipt(run=run)) for name, run in runs.items()}
+    return {
+        name: Checkpoint(each, attestations=Attestations(receipt_subject(each), {"qa": PASS}))
+        for name, each in found.items()
+    }
+
+
+def foreign(run, unit="smoke"):
+    """Declare that a unit has a dependency in another environment, which last executed in `run`."""
+    return {unit: Dependencies(NEEDS[unit][:1], {"infra/net": run})}
+
+
+ADOPTED = replace(state(), evidence={"run-2": run_ref("run-2")})
+KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
+
+
+@table(
+    "attestations, expected",
+    {
+        "no execution": (UnitAttestations(state(), {}), PASSED),
+        "a direct dependency ran": (UnitAttestations(state(), ran(web=RUN)), PENDING),
+        "an indirect dependency ran": (UnitAttestations(state(), ran(db=RUN)), PENDING),
+        "an unrelated unit ran": (UnitAttestations(state(), ran(other=RUN)), PASSED),
+        "a newly declared dependency ran": (
+            UnitAttestations(state(), ran(other=RUN), declared={"smoke": Dependencies(["other"])}),
+            PENDING,
+        ),
+        "a fail is not reset": (UnitAttestations(state(FAIL), ran(web=RUN)), FAILED),
+        "the test ran after its dependency": (UnitAttestations(state(FAIL), ran(web=RUN, smoke=RUN)), PASSED),
+        "the test ran without reporting": (
+            UnitAttestations(state(), {"smoke": Checkpoint(observed("smoke", receipt(run=RUN)))}),
+            PENDING,
+        ),
+        "a dead run ran the dependency": (UnitAttestations(state(), ran(web="dead", smoke=RUN), ["dead"]), PASSED),
+        "a dead run ran the test": (UnitAttestations(state(), ran(web=RUN, smoke="dead"), ["dead"]), PENDING),
+        "a late pass from before the dependency": (UnitAttestations(ADOPTED, ran(web="run-3", smoke="run-2")), PENDING),
+        "a late pass from after the dependency": (UnitAttestations(ADOPTED, ran(web="run-1", smoke="run-2")), PASSED),
+        "another environment is unchanged": (UnitAttestations(KNOWS_NET, {}, declared=foreign(EARLIER)), PASSED),
+        "another environment ran": (UnitAttestations(KNOWS_NET, {}, declared=foreign(RUN)), PENDING),
+        "another environment ran for a dependency": (
+            UnitAttestations(KNOWS_NET, {}, declared=foreign(RUN, "web")),
+            PENDING,
+        ),
+        "the test ran after another environment": (
+            UnitAttestations(KNOWS_NET, ran(smoke=RUN), declared=foreign(RUN)),
+            PASSED,
+        ),
+    },
+)
+def test_a_pass_lasts_until_a_dependency_executes(attestations, expected):
+    written = {**attestations.snapshot.attestations, **attestations.changes()}
+    assert [report.status for report in declared_reports(SPEC, attestations.of("smoke"))] == [expected]
+    assert written["smoke"] == attestations.of("smoke")
+
+
+def test_another_environment_sees_the_runs_of_indirect_dependencies():
+    current = {name: observed(name, receipt(run=name, dependency_runs={})) for name in ("db", "smoke", "other")}
+    stored = replace(state(), observed=RECEIPTS | current)
+    assert upstream_runs(stored, "smoke") == {"dev/smoke": "smoke", "dev/db": "db"}
+
+
+@table(
+    "subject, new, is_recorded",
+    {
+        "a repeated pass": (SUBJECT, replace(PASS, at=Instant(0)), False),
+        "a fail after a pass": (SUBJECT, FAIL, True),
+        "a pass of a newer receipt": (replace(SUBJECT, run=RUN), PASS, True),
+    },
+)
+def test_only_a_new_result_is_recorded(subject, new, is_recorded):
+    merged = merge_results(Attestations(SUBJECT, {"qa": PASS}), subject, {"qa": new})
+    assert merged == (Attestations(subject, {"qa": new}) if is_recorded else None)
+
+
+@table(
+    "known, status, since",
+    {
+        "unchanged": (RECEIPTS["db"], PASSED, Instant(0)),
+        "executed again": (observed(receipt=receipt(run=RUN)), PENDING, NOW),
+        "failed": (observed("db", receipt(), failed()), PENDING, None),
+    },
+)
+def test_an_environments_pass_and_soak_time_belong_to_its_receipts(known, status, since):
+    record = EnvironmentRecord("dev", S, ("db",), {})
+    attested = Attestations(Subject(receipts=receipts_digest(RECEIPTS, ("db",))), {"qa": PASS})
+    stored = snapshot((desired(), known), environment_record=record, attestations={ENVIRONMENT_SCOPE: attested})
+    settled = settle(record, stored.observed, settle(record, RECEIPTS, None, Instant(0)), NOW)
+    assert [report.status for report in environment_attestation_reports(stored, ("qa",))] == [status]
+    assert (settled and settled.since) == since
