@@ -1,0 +1,30 @@
+"""A late job leaves a unit's replacements to the tip's run if the tip changes the unit or one of its producers."""
+
+import pytest
+
+from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.prepare.invocation import open_invocation
+from nyl.engine.prepare.promotions import Promotions
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.run.reviews import NewerTip, own_inputs
+from tests.engine.builders import Estate
+from tests.git.building import PatientClock
+from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.world import World
+
+
+@pytest.mark.parametrize(
+    ("changed", "waiting"), [("net", ["net", "disk", "vm"]), ("disk", ["disk", "vm"]), ("other", ["other"])]
+)
+def test_a_change_at_the_tip_limits_direct_and_indirect_consumers(
+    world: World, changed: str, waiting: list[str]
+) -> None:
+    world.environment().unit("other").unit("net", writes={"zone": "a"})
+    world.unit("disk", writes={"id": "d"}, values={"zone": from_unit("net", "zone")})
+    source = world.unit("vm", values={"disk": from_unit("disk", "id")}).commit()
+    commit = world.write(f"scripts/{changed}.sh", "true").commit()
+    workspace = Workspace.open(world.root, world.environ, PatientClock(), lambda event: None)
+    invocation = open_invocation(workspace, Selection(names=("dev",)), SourceChoice(override=source))
+    own = own_inputs(invocation, invocation.prepare("dev"), None, Promotions())
+    tip = NewerTip(invocation, own, Estate().ledger(), None, commit)
+    assert [name for name in ("net", "disk", "vm", "other") if tip.destruction_refusal(name)] == waiting
