@@ -75,6 +75,7 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
             UnitAttestations(state(), {"smoke": Checkpoint(observed("smoke", receipt(run=RUN)))}),
             PENDING,
         ),
+        "a fail was attested after the imported pass": (UnitAttestations(state(FAIL), ran(smoke=EARLIER)), FAILED),
         "a dead run ran the dependency": (UnitAttestations(state(), ran(web="dead", smoke=RUN), ["dead"]), PASSED),
         "a dead run ran the test": (UnitAttestations(state(), ran(web=RUN, smoke="dead"), ["dead"]), PENDING),
         "a late pass from before the dependency": (UnitAttestations(ADOPTED, ran(web="run-3", smoke="run-2")), PENDING),

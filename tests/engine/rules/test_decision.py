@@ -15,12 +15,12 @@ from nyl.engine.rules.decision import (
     outdated_reason,
     without_sensitive_values,
 )
-from nyl.engine.rules.execution_key import execution_key
-from nyl.state.model.documents import InputRecord, ObservedUnit, Work
+from nyl.engine.rules.execution_key import execution_key, with_dependency_runs
+from nyl.state.model.documents import InputFile, InputRecord, ObservedUnit, Work
 from nyl.units.driver import RecoveryPolicy
 from nyl.units.outcomes import NotApplied, Unknown
 from tests.engine.builders import COMMAND, EARLIER, KEY, OTHER_KEY, RUN, desired, failed, observed, receipt, uncertain
-from tests.engine.rules.tables import UNSTARTED, table, with_spec
+from tests.engine.rules.tables import UNSTARTED, table, with_identity, with_spec
 
 MANUAL, CONVERGE, INSPECT = RecoveryPolicy.MANUAL, RecoveryPolicy.CONVERGE, RecoveryPolicy.INSPECT
 CURRENT, READY = DecisionStatus.CURRENT, DecisionStatus.READY
@@ -170,18 +170,51 @@ def test_a_missing_producer_does_not_hide_an_uncertain_execution(condition, stat
     assert decide_blocked("waits for net", observed(condition=condition)).status is status
 
 
+RAN_AGAIN = receipt(run=RUN, dependency_runs={})
+
+
 @table(
-    "status, runs, expected",
+    "status, entry, dependency, expected",
     {
-        "the dependency has not run": (CURRENT, {"net": EARLIER}, CURRENT),
-        "the dependency was renamed": (CURRENT, {"network": EARLIER}, CURRENT),
-        "the dependency ran again": (CURRENT, {"net": RUN}, READY),
-        "a failed consumer still waits": (DecisionStatus.FAILED, {"net": RUN}, DecisionStatus.FAILED),
+        "the dependency has not run": (CURRENT, {}, receipt(dependency_runs={}), CURRENT),
+        "the dependency was renamed": (CURRENT, {"unit": "network"}, receipt(dependency_runs={}), CURRENT),
+        "the dependency ran again": (CURRENT, {}, RAN_AGAIN, READY),
+        "without rerun": (CURRENT, {"rerun": False}, RAN_AGAIN, CURRENT),
+        "an earlier release ran the dependency": (CURRENT, {}, receipt(run=RUN), CURRENT),
+        "a failed consumer still waits": (DecisionStatus.FAILED, {}, RAN_AGAIN, DecisionStatus.FAILED),
     },
 )
-def test_a_current_unit_follows_its_rerun_dependency(status, runs, expected):
+def test_a_current_unit_follows_its_rerun_dependency(status, entry, dependency, expected):
+    spec = {"dependsOn": [{"unit": "net", "rerun": True} | entry]}
+    inputs = with_dependency_runs(InputRecord(), spec, lambda _: dependency)
     known = observed(receipt=receipt(dependency_runs={"net": EARLIER}))
-    assert decide_rerun(Decision(status), InputRecord(dependency_runs=runs), known).status is expected
+    assert decide_rerun(Decision(status), inputs, known).status is expected
+
+
+def files(script=KEY, notes=KEY, *, unused=True):
+    return InputRecord((InputFile("db.sh", script), InputFile("notes.md", notes, unused=unused)))
+
+
+EVERY_FILE = files(unused=False)
+RECORDED = desired(key=execution_key(COMMAND, desired().spec, EVERY_FILE), inputs=EVERY_FILE)
+"""A unit as an earlier release recorded it, with unused files in its key."""
+
+
+@table(
+    "inputs, recorded, version, is_current",
+    {
+        "no file changed": (files(), None, 1, True),
+        "an unused file changed": (files(notes=OTHER_KEY), RECORDED, 1, True),
+        "a used file changed": (files(script=OTHER_KEY), RECORDED, 1, False),
+        "no desired document": (files(notes=OTHER_KEY), None, 1, False),
+        "a later attempt's document": (files(notes=OTHER_KEY), replace(RECORDED, execution_key=KEY), 1, False),
+        "another kind's document": (files(notes=OTHER_KEY), with_identity(RECORDED, kind="OpenTofu"), 1, False),
+        "another behavior version": (files(notes=OTHER_KEY), RECORDED, 0, False),
+    },
+)
+def test_an_earlier_releases_receipt_stays_current_if_only_unused_files_differ(inputs, recorded, version, is_current):
+    known = receipt(RECORDED.execution_key, behavior_version=version)
+    assert (key_for_receipt(COMMAND, RECORDED.spec, inputs, known, recorded) == known.execution_key) is is_current
 
 
 PLAIN, SENSITIVE = {"type": "string"}, {"type": "string", "sensitive": True}

@@ -50,6 +50,10 @@ SHARES_FILE = replace(OTHER, file="dev.yaml")
         ),
         "renamed elsewhere without Retain": ([[OWN], [replace(RENAMED, selected=False, policy=TEARDOWN)]], {"0": OWN}),
         "an unrelated unit": ([[OWN], [replace(DELETABLE, name="web")]], {"0": OWN}),
+        "deselected next to a namesake": (
+            [[OWN, OTHER], [replace(DESELECTED, policy=TEARDOWN), OTHER]],
+            {"1": replace(DESELECTED, policy=TEARDOWN)},
+        ),
         "a namesake remains": ([[OWN, OTHER], [OTHER]], {"0": OWN}),
         "a namesake is relabelled": ([[OWN, OTHER], [RELABELLED]], {"0": OWN}),
         "a namesake moves to another file": ([[OWN, OTHER], [replace(OTHER, file="new.yaml")]], {"0": OWN}),
@@ -79,10 +83,30 @@ def test_retain_wins_among_duplicate_declarations():
     assert selected_declaration("db", [DELETABLE, OWN]) == OWN
 
 
-def test_each_merged_branch_contributes_its_newest_declaration():
-    graph = {"merge": ["gone", "side"], "side": ["base"], "gone": ["base"], "base": []}
-    declared = {"merge": [], "side": [OWN], "gone": [], "base": [DELETABLE]}
-    assert find_lineage("db", graph, declared.__getitem__).newest == {"side": OWN}
+@table(
+    "main, newest",
+    {
+        "removed": ([], {"side": DELETABLE}),
+        "deselected with Retain": ([DESELECTED], {"side": DELETABLE, "main": DESELECTED}),
+    },
+)
+def test_each_merged_branch_contributes_its_newest_declaration(main, newest):
+    graph = {"merge": ["main", "side"], "side": ["base"], "main": ["base"], "base": []}
+    declared = {"merge": [], "side": [DELETABLE], "main": main, "base": [DELETABLE]}
+    assert find_lineage("db", graph, declared.__getitem__).newest == newest
+
+
+@table(
+    "declaring, removals",
+    {
+        "removed by a merged branch": ("base main", {("main", "merge")}),
+        "last declared by the merged branch": ("base side", {("side", "merge")}),
+        "removed by the merge": ("base main side", {("main", "merge")}),
+    },
+)
+def test_the_removing_commit_is_found_for_the_check_of_unreadable_files(declaring, removals):
+    graph = {"merge": ["main", "side"], "side": ["base"], "main": ["base"], "base": []}
+    assert set(find_lineage("db", graph, lambda commit: [OWN] * (commit in declaring.split())).removals) == removals
 
 
 def test_a_branch_from_before_the_unit_ends_the_search_where_it_forked() -> None:
@@ -173,3 +197,15 @@ def test_a_unit_is_not_torn_down_without_its_driver():
     with pytest.raises(NylError) as raised:
         KINDS.teardown_recovery(UNINSTALLED)
     assert codes(raised.value) == ["NYL-KIND-UNKNOWN"]
+
+
+@table(
+    "document, expected",
+    {
+        "a script with a plan": (with_spec(SCRIPT, plan=["./plan.sh"]), True),
+        "a script without": (SCRIPT, False),
+        "its driver is missing": (UNINSTALLED, False),
+    },
+)
+def test_only_a_unit_that_reports_digests_can_be_stopped_by_its_plan(document, expected):
+    assert KINDS.reports_digest(document) is expected

@@ -236,6 +236,7 @@ def imported(*runs, stored=V1, recorded=APPLIED, key=KEY, newer=()):
     {
         "killed": ([(V2, None)], True, "one two"),
         "failed": ([(V2, FAILED)], True, "one two"),
+        "timed out": ([(V2, checkpoint(replace(APPLIED, condition=uncertain(OTHER_KEY))))], True, "one two"),
         "stopped before its first effect": ([(V2, STOPPED)], False, "one"),
         "succeeded with reverted inputs": ([(V2, UPDATED)], True, "one two"),
         "succeeded without effects": ([(V2, replace(UPDATED, effects=False))], False, "one"),
@@ -249,6 +250,12 @@ def test_a_dead_runs_attempts_survive_a_revert(runs, attempted, producers):
     documents = imported(*runs)
     assert (has_attempt(*documents), last_success(*documents).execution_key) == (attempted, KEY)
     assert sorted(each.unit for each in producers_of(*documents)) == producers.split()
+
+
+def test_an_unstarted_attempt_keeps_an_earlier_dead_runs_success():
+    stopped = checkpoint(replace(UPDATED.observed, condition=UNSTARTED))
+    documents = imported((V2, UPDATED), (version_3(UPDATED), stopped))
+    assert (has_attempt(*documents), last_success(*documents).execution_key) == (False, OTHER_KEY)
 
 
 def test_an_outdated_dead_run_leaves_no_attempt():

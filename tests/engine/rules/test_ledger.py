@@ -100,6 +100,21 @@ def test_a_removed_unit_keeps_only_a_held_document_without_an_incarnation(docume
     assert (seen, known.observed_of("db")) == ({"db": None}, None)
 
 
+def test_a_hold_for_an_unrecorded_unit_prevents_its_creation():
+    known = Ledger(snapshot(), stored, holds={"db": HOLD})
+    known.write_holds(DeclaredKinds(S, {}))
+    assert known.desired_of("db").lifecycle is LifecycleState.HELD
+
+
+def test_clearing_a_condition_keeps_the_newest_receipt():
+    known = Ledger(snapshot((desired(), replace(STORED, condition=failed()))), stored)
+    known.clear_condition("db")
+    assert known.observed_of("db") == STORED
+    known.results["db"] = checkpoint(replace(FRESH, condition=failed()))
+    known.clear_condition("db")
+    assert known.observed_of("db") == FRESH
+
+
 def test_a_withdrawn_teardown_request_restores_the_earlier_document():
     known, changed = ledger(), desired("web", OTHER_KEY)
     known.desired |= {"db": deleting(), "web": deleting(name="web")}

@@ -206,6 +206,10 @@ def test_a_unit_starts_with_the_limits_of_its_plan_and_approval_policy(candidate
         "manual approval": (replace(PLAIN, policy=ApprovalPolicy()), True),
         "repaired": (replace(PLAIN, repair=REPAIR), True),
         "manual approval, to be inspected": (replace(MANUAL, decision=replace(READY, inspecting=True)), True),
+        "when destructive, to be inspected": (
+            replace(WHEN_DESTRUCTIVE, decision=replace(READY, inspecting=True)),
+            True,
+        ),
     },
 )
 def test_a_decision_reports_whether_a_rerun_needs_approval(candidate, unsafe):

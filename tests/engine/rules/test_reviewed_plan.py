@@ -68,6 +68,7 @@ def test_a_changed_assumption_covers_only_creations_and_updates(previewed, provi
         ("replace", {"/size": "2"}, "create", {"/size": "2"}, True),
         ("replace", {"/size": "2"}, "replace", {"/size": "3"}, False),
         ("replace", {}, "delete", {}, False),
+        ("delete", {}, "update", {}, False),
     ],
 )
 def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, targets, fresh, values, covered):
@@ -96,10 +97,15 @@ UNSEEN = HARMLESS - {"invoke"}
         "a shown replacement": (ChangeLimit(shown=ShownChanges(frozenset(_changes("replace")))), UNSEEN | {"replace"}),
         "a shown digest": (ChangeLimit(shown=ShownChanges(digests=frozenset({"new"}))), _ACTIONS),
         "a teardown that was not shown": (ChangeLimit(shown=ShownChanges(exact=True)), set()),
+        "a teardown's shown digest": (
+            ChangeLimit(shown=ShownChanges(digests=frozenset({"new"}), exact=True)),
+            _ACTIONS,
+        ),
     },
 )
 def test_a_limit_covers_only_these_actions(limit, covered):
     assert _covered(limit) == covered
+    assert limit.covers_nothing is (limit.shown is not None and not covered)
 
 
 TEXT_ONLY, DESTROYS = Planned("changes", "new"), Planned("changes", "new", ("web",))
@@ -169,6 +175,7 @@ def _result(review):
             ChangeLimit(creates_only=True),
             None,
         ),
+        "it has no plan": (replace(PLANNED, change_digest=None), None, None),
         "waits for a producer": (PREVIEWED, ChangeLimit(creates_only=True), None),
         "waits for a producer, and its files changed": (replace(PREVIEWED, inputs_digest="old"), REFUSED, REFUSED),
     },

@@ -51,6 +51,7 @@ def test_only_the_teardown_inputs_identify_a_twin(leaving, entering, expected):
 )
 def test_references_are_equal_if_they_may_read_the_same_value(old, new, address, expected):
     assert is_twin({"values": {"id": old}}, {"values": {"id": new}}, address) is expected
+    assert is_twin({"teardown": ["drop", old]}, {"teardown": ["drop", new]}, address) is expected
 
 
 @table(
