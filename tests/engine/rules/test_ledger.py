@@ -1,6 +1,7 @@
 """What is known of every unit while a run works."""
 
 from nyl.core.structs import replace
+from nyl.engine.rules.attempts import start_record, without_start
 from nyl.engine.rules.holds import DeclaredKinds, apply_hold
 from nyl.engine.rules.ledger import Ledger, written_documents
 from nyl.state.model.documents import Data, LifecycleState, Provenance
@@ -80,6 +81,23 @@ def test_a_hold_applies_whether_it_was_recorded_or_sent(document, fields, held):
 def test_a_renamed_unit_inherits_the_hold_of_the_record_that_it_replaces(replaced, held):
     newer = snapshot((desired("old"), None), (replaced, None))
     assert replace(ledger(), renames={"old": "db", "a": "b"}).overlay(newer).is_held("db") is held
+
+
+CHANGED = start_record(desired(key=OTHER_KEY), None, None)
+
+
+@table(
+    "replaced, attempted",
+    {
+        "no record": (None, False),
+        "started with other inputs": (CHANGED, True),
+        "started with the receipt's inputs": (start_record(desired(), None, None), False),
+        "stopped before its first effect": (without_start(CHANGED, None, None), False),
+    },
+)
+def test_an_attempt_under_the_new_name_outdates_a_renamed_units_receipt(replaced, attempted):
+    newer = snapshot((desired("old"), observed("old", receipt())), (replaced, None))
+    assert replace(ledger(), renames={"old": "db"}).overlay(newer).has_attempt("db") is attempted
 
 
 @table(
