@@ -1,5 +1,6 @@
 """Decide whether the teardowns of two scripts would delete the same resources."""
 
+import re
 from collections.abc import Callable, Mapping, Set
 from functools import partial
 from typing import Any
@@ -8,6 +9,9 @@ from nyl.core.canonical import digest
 from nyl.engine.rules.attempts import TEARDOWN_INPUTS
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
+
+_MESSAGE = re.compile(r"\b(?:echo|printf)\b.*?(?:;|&&|\\n|$)")
+"""A shell statement that prints. A name in a log message selects no resource."""
 
 
 def has_same_teardown(leaving: DesiredUnit, address: UnitAddress, spec: Data, declared: Set[str]) -> bool:
@@ -28,7 +32,7 @@ def result_of(document: DesiredUnit, observed: ObservedUnit | None) -> str | Non
 
 def reads_own_name(leaving: DesiredUnit, other: UnitAddress) -> bool:
     """Return whether equal inputs select different resources, because they read a name in which the units differ."""
-    text = str(_inputs(leaving.spec))
+    text = _MESSAGE.sub("", str(_inputs(leaving.spec)))
     if "NYL_UNIT" in text and leaving.unit.name != other.unit:
         return True
     return "NYL_ENVIRONMENT" in text and leaving.unit.environment != other.environment

@@ -58,6 +58,8 @@ def test_references_are_equal_if_they_may_read_the_same_value(old, new, address,
     "script, address, expected",
     {
         "renamed, reads the unit's name": ("drop $NYL_UNIT", RENAMED, False),
+        "renamed, only prints the unit's name": ("echo removing $NYL_UNIT\ndrop shop", RENAMED, True),
+        "renamed, prints and reads it": ("echo removing $NYL_UNIT\ndrop $NYL_UNIT", RENAMED, False),
         "moved, reads the unit's name": ("drop $NYL_UNIT", MOVED, True),
         "renamed, reads the environment's name": ("drop $NYL_ENVIRONMENT", RENAMED, True),
         "moved, reads the environment's name": ("drop $NYL_ENVIRONMENT", MOVED, False),
