@@ -134,7 +134,6 @@ class Permissions(Struct, frozen=True):
 _OBSTACLES = (
     TeardownStatus.HAS_DEPENDENTS,
     TeardownStatus.HAS_PRODUCERS,
-    TeardownStatus.UNREQUESTED,
     TeardownStatus.UNREADY,
     TeardownStatus.BROKEN,
 )
@@ -258,9 +257,11 @@ def is_owned(document: DesiredUnit) -> bool:
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
     """Return the units whose teardown cannot start or was `denied` by a policy, and the units that wait for them.
 
-    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked.
+    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked. A
+    unit that was spared for its twin has no request, and stays marked as leaving so that it can be forgotten.
     """
-    blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}.union(denied)
+    spared = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
+    blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}.union(denied, spared)
     while True:
         waiting = {
             name
@@ -268,7 +269,7 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
             if decision.status in _QUEUES and blocked.intersection(decision.others)
         }
         if waiting <= blocked:
-            return frozenset(blocked)
+            return frozenset(blocked - spared)
         blocked |= waiting
 
 

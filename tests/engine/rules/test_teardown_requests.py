@@ -149,4 +149,4 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
         "retained": TeardownDecision(TeardownStatus.HAS_PRODUCERS),
         "denied": TeardownDecision(TeardownStatus.READY),
     }
-    assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later"}
+    assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later", "twin"}

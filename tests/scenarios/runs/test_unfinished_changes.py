@@ -189,6 +189,7 @@ def test_moving_a_unit_to_another_environment_keeps_the_resource(shop, first):
         shop.nyl("resume", "-e", "dev", "--unit", "zone")
     report = shop.report(*TEARDOWN, exits=2) if first == "decommission" else deploy(shop, exits=2)
     assert "nyl state move -e core --from-environment dev --unit zone" in report.stdout
+    shop.nyl("state", "forget", "-e", "dev", "--unit", "zone")
     assert "zone" in cloud(shop)
 
 
