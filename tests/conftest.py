@@ -20,7 +20,7 @@ settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
 settings.register_profile("soak", _ANYWHERE, max_examples=1_000, derandomize=False)
 settings.load_profile("nyl")
 
-_SLOW_SCENARIOS = ("convergence", "faults", "kubernetes", "lifecycle", "promotion", "recovery", "state")
+_SLOW_SCENARIOS = ("convergence", "faults", "histories", "kubernetes", "lifecycle", "promotion", "recovery", "state")
 _SLOW = (
     "tests/action/",
     "tests/docs/test_tutorials.py",

@@ -9,23 +9,38 @@ from pathlib import Path
 
 from scripts.soaking.findings import Findings
 from scripts.soaking.forms import FORMS, Cases, Soak
+from scripts.soaking.histories import matching
 from tests.scenarios.faults.crash_matrix import STORIES
 from tests.support.process.forks import Forks
 
 
 def main() -> int:
     """Runs the chosen forms by turns until the time is over."""
-    options = _parser().parse_args()
+    parser = _parser()
+    options = parser.parse_args()
+    histories = matching(options.only or ["*"])
+    if not histories:
+        parser.error("--only matches no history. A name is STYLE/CHANGE/UNIT/FAULT/FOLLOW-UP, as in 'tofu/*/revert'")
     forms = options.forms or list(FORMS)
     counted = options.sequences is not None and set(forms) <= {"converge", "policies"}
-    minutes = options.minutes if options.minutes is not None else math.inf if counted else 10.0
+    enumerated = forms == ["histories"]
+    minutes = options.minutes if options.minutes is not None else math.inf if counted or enumerated else 10.0
     findings = Findings(time.monotonic() + minutes * 60)
-    limit = f"{options.sequences} sequences" if minutes == math.inf else f"{minutes:g} minutes"
+    count = f"{len(histories)} histories" if enumerated else f"{options.sequences} sequences"
+    limit = count if minutes == math.inf else f"{minutes:g} minutes"
     print(f"soaking {', '.join(forms)} with seed {options.seed} for {limit}", flush=True)
     with tempfile.TemporaryDirectory(prefix="nyl-soak-", dir=options.keep or _fast_folder()) as folder:
         forks = Forks(Path(folder) / "calls")
         soak = Soak(
-            options.seed, Path(folder), forks, options.story, options.processes, options.sequences, options.workers
+            options.seed,
+            Path(folder),
+            forks,
+            options.story,
+            options.processes,
+            options.sequences,
+            options.workers,
+            histories,
+            options.trace,
         )
         cases = [FORMS[each](soak) for each in forms]
         try:
@@ -72,11 +87,13 @@ def _parser() -> argparse.ArgumentParser:
     # Not `choices`: where none is named, argparse of some Pythons holds the empty list against them.
     add("forms", nargs="*", type=_form, metavar="FORM", help=f"{', '.join(FORMS)}; all of them by default")
     add("--seed", type=int, default=1, help="what decides everything that is random (default: 1)")
-    add("--minutes", type=float, help="when to stop (default: 10, or after --sequences)")
+    add("--minutes", type=float, help="when to stop (default: 10, or after --sequences or all histories)")
     add("--story", action="append", choices=list(STORIES), help="only these stories of the crash matrix")
     add("--processes", type=int, choices=range(2, 9), metavar="N", help="how many race (default: 2 to 8)")
     add("--sequences", type=_positive, metavar="N", help="sequences of converge or policies (default: no limit)")
-    add("--workers", type=_positive, default=1, metavar="N", help="how many of them run in parallel (default: 1)")
+    add("--only", action="append", metavar="PATTERN", help="only the histories that match, such as 'tofu/*/revert'")
+    add("--trace", action="store_true", help="print the commits and commands of each history")
+    add("--workers", type=_positive, default=1, metavar="N", help="parallel sequences or histories (default: 1)")
     add("--keep", metavar="DIR", help="where the worlds are built; default: in memory where possible")
     return parser
 

@@ -11,9 +11,11 @@ from hypothesis import HealthCheck, Phase, Verbosity, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from scripts.soaking.convergence import simulate
+from scripts.soaking.histories import run_histories
 from tests.scenarios.faults.crash_matrix import STORIES, Matrix
 from tests.scenarios.faults.model_machine import EnvironmentMachine
 from tests.scenarios.faults.races import Race, Track
+from tests.scenarios.histories.enumeration import History
 from tests.scenarios.lifecycle.refactorings import Refactorings
 from tests.support.faults.effects import EffectsWorld, Template
 from tests.support.process.forks import Forks
@@ -35,6 +37,8 @@ class Soak:
     processes: int | None = None
     sequences: int | None = None
     workers: int = 1
+    histories: Sequence[History] = ()
+    trace: bool = False
 
 
 def crash(soak: Soak) -> Cases:
@@ -84,6 +88,15 @@ def model(soak: Soak) -> Cases:
         yield f"model with seed {number}", _sequences(template, number)
 
 
+def histories(soak: Soak) -> Cases:
+    """Every combination of a change, a fault and a follow-up."""
+    for history, result in run_histories(soak.folder / "histories", soak.histories, soak.workers):
+        if soak.trace and not result.violation:
+            print(f"{history} {result}", flush=True)
+        problem = str(result) if soak.trace else result.violation
+        yield f"histories --only {history}", [problem] if result.violation else []
+
+
 def converge(soak: Soak) -> Cases:
     """Random histories, CI jobs and faults. Sequences have consecutive seeds."""
     return _simulated(soak, "converge")
@@ -99,6 +112,7 @@ FORMS: dict[str, Callable[[Soak], Cases]] = {
     "races": races,
     "model": model,
     "refactor": refactor,
+    "histories": histories,
     "converge": converge,
     "policies": policies,
 }

@@ -77,7 +77,7 @@ class System:
             result = forks.wait(forks.start(words, cwd=clone, environ=self.environ, faults=faults, hurries=True))
             if result.code == KILLED:
                 forks.settle()
-        self.transcript.append(_summary(result))
+        self.transcript.append(summary(result))
         assert "NYL-INTERNAL" not in result.stdout, result.stdout
         return result
 
@@ -170,11 +170,12 @@ def rows(document: dict, environment: str) -> dict[str, dict]:
     return document.get("environments", {}).get(environment, {}).get("units", {})
 
 
-def _summary(result: Invocation) -> str:
+def summary(result: Invocation) -> str:
+    """A command with its exit code, the units that had work, and its diagnostics."""
     document = report(result)
     words = [word for word in result.argv[:-2] if not word.startswith("/")]
     lines = [f"{' '.join(words)}: exit {result.code}"]
-    for environment in ENVIRONMENTS:
+    for environment in document.get("environments", ()):
         for name, row in rows(document, environment).items():
             verdict = row.get("result") or row.get("action") or row.get("state")
             if verdict not in ("none", "current"):

@@ -1,0 +1,205 @@
+"""The people in a history: they merge the change, follow up on the fault, and operate nyl until it exits 0."""
+
+from dataclasses import dataclass, field
+
+from tests.scenarios.convergence.model import ViolationError
+from tests.scenarios.histories.changes import BASE, CHANGES, Change, Source, edit, remove
+from tests.scenarios.histories.enumeration import History
+from tests.scenarios.histories.model import Model
+from tests.scenarios.histories.system import Outcome, System
+
+_REASON = ("--reason", "Checked the resources")
+_MAX_RUNS = 8
+_WITHOUT_EFFECT = ("unstarted", "held", "unapproved")
+
+
+@dataclass
+class Team:
+    system: System
+    history: History
+    _options: tuple[str, ...] = ()
+    _held: set[tuple[str, str]] = field(default_factory=set)
+    _approved: set[tuple[str, str]] = field(default_factory=set)
+
+    @property
+    def _model(self) -> Model:
+        return self.system.model
+
+    @property
+    def _change(self) -> Change:
+        return CHANGES[self.history.change]
+
+    # The change and the fault
+
+    def deploy_change(self) -> None:
+        """Merge the change, and reconcile once while the fault lasts."""
+        fault, target = self.history.fault, self.history.target
+        if fault == "unapproved" and target in BASE:
+            self.system.push(self._guarded(BASE))
+            self._reconcile()
+        for source in self._change.commits:
+            self.system.push(self._guarded(source))
+        if fault == "held":
+            self._hold(target)
+        if fault == "none" and self._change.routine:
+            self._apply_plan()
+        elif self._reconcile(fault=fault, target=target).code < 0:
+            for environment in self._environments():
+                self.system.nyl("lease", "break", "-e", environment, *_REASON)
+
+    def _guarded(self, source: Source) -> Source:
+        """The source with `approval: manual` on the target, if the fault is a missing approval."""
+        if self.history.fault == "unapproved" and self.history.target in source:
+            return edit(source, self.history.target, manual=True)
+        return source
+
+    def _hold(self, name: str) -> None:
+        environment = BASE.get(name, self._model.declarations[name]).environment
+        if self.system.nyl("hold", "-e", environment, "--unit", name, *_REASON).code == 0:
+            self._held.add((environment, name))
+
+    def _apply_plan(self) -> None:
+        plan = self.system.nyl("plan", "-e", "dev", "--preview")
+        if plan.mentions("--allow-dependents"):
+            raise ViolationError("blocked", "the plan of a routine change asks for --allow-dependents")
+        if self._reconcile("--plan", self.system.save(plan)).code != 0:
+            raise ViolationError("blocked", "a routine change did not finish in one run of its plan")
+
+    # The follow-up
+
+    def follow_up(self, follow_up: str) -> None:
+        """React to the fault, which has ended, and then finish the remaining work."""
+        model, target = self._model, self.history.target
+        match follow_up:
+            case "revert":
+                self.system.push(BASE)
+            case "rollback":
+                model.roll_back(BASE)
+                self._options = ("--source", self.system.first_commit)
+            case "edit":
+                self.system.push(edit(model.source, target, version=9))
+            case "remove":
+                self.system.push(remove(model.source, target))
+            case "teardown-all":
+                model.decommissioned = True
+        if not (model.decommissioned or model.can_converge()):
+            self._operate(runs=2)
+        elif self._operate(_MAX_RUNS):
+            self._retry_skipped_units()
+            model.check_orphans()
+        elif model.decommissioned and model.retained:
+            # The producers of a retained unit must stay, also in later runs.
+            self._tear_down_all()
+            self._reconcile()
+        else:
+            raise ViolationError("stuck", "no step of an operator leads to exit code 0")
+
+    def _retry_skipped_units(self) -> None:
+        """Allowing a failed migration to run again must not make the rollback run its older version."""
+        if self.history.target in self._model.skipped and self._recover("dev", self.history.target):
+            self._reconcile()
+
+    # The operator
+
+    def _operate(self, runs: int) -> bool:
+        """Run nyl and take the usual steps in between. Return whether it exited 0 without holds."""
+        for _ in range(runs):
+            outcome = self._tear_down_all() if self._model.decommissioned else self._reconcile()
+            if outcome.code == 0 and not self._held:
+                return True
+            steps = [self._resume(outcome), self._recover_all(outcome), self._approve(outcome)]
+            if not (any(steps) or outcome.has_run_scripts or self._decide_teardown(outcome)):
+                break
+        return False
+
+    def _resume(self, outcome: Outcome) -> bool:
+        # `teardown --all` holds the units that it has torn down, and they are meant to stay held.
+        reported = () if self._model.decommissioned else outcome.units("held")
+        held, self._held = self._held.union(reported), set()
+        for environment, name in sorted(held):
+            self.system.nyl("resume", "-e", environment, "--unit", name)
+        return bool(held)
+
+    def _recover_all(self, outcome: Outcome) -> bool:
+        """A unit whose attempt never started must get on without `nyl recover`."""
+        failed = outcome.units("failed", "uncertain")
+        recovered = [self._recover(*unit) for unit in failed if self._may_have_started(unit[1])]
+        return any(recovered)
+
+    def _may_have_started(self, name: str) -> bool:
+        if (self.history.fault, self.history.target) == ("killed", name):
+            return True
+        return any(unit == name for unit, _ in self._model.unfinished)
+
+    def _recover(self, environment: str, name: str) -> bool:
+        outcome = self.system.nyl("recover", "-e", environment, "--unit", name, "--retry", *_REASON)
+        if outcome.code == 0:
+            self._model.recover(name)
+        return outcome.code == 0
+
+    def _approve(self, outcome: Outcome) -> bool:
+        waiting = set(outcome.units("awaiting-approval"))
+        if self.history.fault == "unapproved":
+            waiting |= {unit for unit in outcome.units("pending-teardown") if unit[1] == self.history.target}
+        is_new = bool(waiting - self._approved)
+        self._approved = waiting
+        return is_new
+
+    def _decide_teardown(self, outcome: Outcome) -> bool:
+        """Look at the resource of a unit that nyl does not tear down unasked, and tear it down or forget it."""
+        model = self._model
+        waiting = outcome.units("pending-teardown")
+        consumers_first = sorted(waiting, key=lambda unit: bool(model.users(model.declarations[unit[1]].resource)))
+        for environment, name in consumers_first:
+            command = ("teardown",) if self._is_disposable(name) else ("state", "forget")
+            if name not in model.started:
+                raise ViolationError("blocked", f"{name} never started, but waits for `nyl {' '.join(command)}`")
+            if self._change.routine and name in model.succeeded and command == ("teardown",):
+                raise ViolationError("blocked", f"{name} needs `nyl teardown` after a routine change")
+            approved = self._approved & {(environment, name)} if command == ("teardown",) else set()
+            if self._run(*command, "-e", environment, "--unit", name, approved=approved).code == 0:
+                if command != ("teardown",):
+                    model.forget(name)
+                return True
+        return False
+
+    def _is_disposable(self, name: str) -> bool:
+        """Whether a unit's resource is its own, and is either unused and unwanted or due for a replacement."""
+        model = self._model
+        unit = model.declarations[name]
+        if not model.owns(unit):
+            return False
+        if kinds := model.wanted_kinds(unit.resource):
+            return model.resources[unit.resource].kind not in kinds
+        return not model.users(unit.resource)
+
+    # Commands
+
+    def _environments(self) -> list[str]:
+        return sorted({"dev"} | {unit.environment for unit in self._change.commits[-1].values()})
+
+    def _reconcile(self, *options: str, fault: str = "", target: str = "") -> Outcome:
+        selection = [word for name in self._environments() for word in ("-e", name)]
+        words = ("reconcile", *selection, "--allow-teardown", "--concurrency", "1", *self._options, *options)
+        outcome = self._run(*words, approved=self._approved, fault=fault, target=target)
+        if self._change.routine and outcome.mentions("NYL-UNIT-MOVED"):
+            raise ViolationError("blocked", "a routine change was treated as a move")
+        if self._is_target_restored() and ("dev", self.history.target) in outcome.units("executed", "recovered"):
+            raise ViolationError("needless", f"{self.history.target} ran, although its attempt changed nothing")
+        if outcome.code == 0 and not (self._held or self._model.decommissioned):
+            self._model.check_deployed()
+        return outcome
+
+    def _is_target_restored(self) -> bool:
+        """Whether the target's original declaration is back after a fault that kept the unit from starting."""
+        history = self.history
+        return history.fault in _WITHOUT_EFFECT and history.target in BASE and self._model.source is BASE
+
+    def _tear_down_all(self) -> Outcome:
+        words = ("teardown", "-e", "dev", "--all", "--concurrency", "1", *_REASON)
+        return self._run(*words, approved=self._approved)
+
+    def _run(self, *words: str, approved: set[tuple[str, str]], fault: str = "", target: str = "") -> Outcome:
+        options = [f"--approve={environment}/{name}" for environment, name in sorted(approved)]
+        names = {name for _, name in approved}
+        return self.system.nyl(*words, *options, fault=fault, target=target, approved=names)

@@ -1,0 +1,36 @@
+"""A fixed selection of histories. `scripts/soak histories` runs all of them."""
+
+from operator import attrgetter
+
+import pytest
+
+from tests.scenarios.histories.changes import CHANGES
+from tests.scenarios.histories.enumeration import FAULTS, FOLLOW_UPS, History, all_histories, selection
+from tests.scenarios.histories.runner import Runner
+from tests.support import tools
+
+
+@pytest.fixture(scope="session")
+def runner(tmp_path_factory: pytest.TempPathFactory) -> Runner:
+    return Runner(tmp_path_factory.mktemp("histories"))
+
+
+@pytest.mark.parametrize("history", selection(), ids=str)
+def test_a_history_harms_no_resource_and_converges(runner: Runner, history: History) -> None:
+    if history.style == "tofu" or history.change == "change-kind":
+        tools.tofu()
+    result = runner.run(history)
+    assert not result.violation, f"{result}\nTo repeat it: scripts/soak histories --trace --only {history}"
+
+
+@pytest.mark.parametrize("fields", [("change", "fault"), ("change", "follow_up"), ("fault", "follow_up")], ids="-".join)
+def test_the_selection_contains_every_pair(fields: tuple[str, str]) -> None:
+    pair = attrgetter(*fields)
+    assert set(map(pair, selection())) == set(map(pair, all_histories()))
+
+
+def test_every_change_fault_and_follow_up_is_selected_with_opentofu() -> None:
+    histories = [history for history in selection() if history.style == "tofu"]
+    assert {history.change for history in histories} == set(CHANGES)
+    assert {history.fault for history in histories} == set(FAULTS)
+    assert {history.follow_up for history in histories} == set(FOLLOW_UPS)
