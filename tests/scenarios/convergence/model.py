@@ -92,6 +92,8 @@ class Environment:
     """Units that need an operator's decision or a run that finishes their teardown, with their names at that time."""
     retained: set[str] = field(default_factory=set)
     """Units that a run may have recorded with `Retain`."""
+    unproven: set[str] = field(default_factory=set)
+    """Commands that started but never succeeded. nyl tears them down only with `nyl teardown`."""
 
     def remaining(self, resources: Resources, commit: Commit | None = None) -> frozenset[Change]:
         """The changes that would make the resources equal to a commit, by default the one that is followed."""
@@ -125,6 +127,7 @@ class Environment:
         for address, resource in run.after.items():
             if resource != run.before.get(address):
                 self.tearing_down.pop(address.unit, None)
+        self.unproven -= {effect.unit for effect in run.effects} - {unit_of(run.interrupted)}
         if run.interrupted:
             self._interrupt(run.interrupted, run)
         if run.code == 0 and (run.source is self.follows or run.source not in self.deployed.ancestors()):
@@ -144,9 +147,15 @@ class Environment:
         if abandon:
             self.tearing_down.pop(unit, None)
 
+    def awaiting_teardown(self) -> set[str]:
+        """The leaving units that need `nyl teardown`."""
+        return {unit for unit in self.unproven if self.follows.tears_down(unit)}
+
     def _interrupt(self, name: str, run: Run) -> None:
         unit = unit_of(name)
         leaves = not run.source.deploys(unit)
+        if not leaves and unit != "db" and Address(unit) not in run.before:
+            self.unproven.add(unit)
         if leaves or unit == NOT_IDEMPOTENT:
             self.interrupted[unit] = name
         if unit in self.tearing_down or (leaves and self.follows.tears_down(unit)):
@@ -237,7 +246,7 @@ def newest_job_converges(environment: Environment, run: Run) -> None:
     """Progress: without faults, one run makes the environment equal to the newest commit.
 
     A unit may wait if no one saw its destruction, if a policy forbids its work, or if another job changed its work
-    after this one was planned. An earlier denial is no reason to wait.
+    after this one was planned. So may a leaving Command that never succeeded. An earlier denial is no reason to wait.
     """
     if run.fault or run.source is not environment.follows or run.source.filtered:
         return
@@ -249,6 +258,7 @@ def newest_job_converges(environment: Environment, run: Run) -> None:
         for change in environment.remaining(run.before)
         if change not in run.planned or (change.destructive and change not in run.seen)
     }
+    waiting |= environment.awaiting_teardown()
     if environment.objections(run.before, run.checkout) | environment.objections(run.after, run.checkout):
         waiting.add("db")
     if "image" in waiting:

@@ -98,7 +98,7 @@ class Simulation:
         """Stop the faults, and require each environment to converge with one job and at most one approval.
 
         A policy that forbids the remaining work must first stop a job, and is then removed. A denial alone never
-        leads to `nyl recover`.
+        leads to `nyl recover`. A leaving Command that never succeeded also gets its `nyl teardown`.
         """
         self.system.transcript.append("The faults stop.")
         if self.tip.filtered:
@@ -119,13 +119,19 @@ class Simulation:
                     self._take(steps.Deploy(name))  # A started teardown ends before its unit is created again.
                 environment.interrupted.clear()
             self._remove_objections(environment)
+            self._converge(environment)
+
+    def _converge(self, environment: Environment) -> None:
+        name = environment.name
+        remedies = [steps.Deploy(name), steps.Approve(name)]
+        if environment.awaiting_teardown():
+            remedies[:0] = [steps.Deploy(name), steps.TearDown(name)]
+        for step in remedies:
             if not self._is_settled(environment):
-                self._take(steps.Deploy(name))
-            if not self._is_settled(environment):
-                self._take(steps.Approve(name))
-            if not (self._is_settled(environment) or self._is_claimed_at_tip(environment)):
-                left = listed(environment.remaining(self.system.resources(name))) or "a job that succeeds"
-                raise ViolationError("stuck", f"after a job and an approval, {name} needs {left}")
+                self._take(step)
+        if not (self._is_settled(environment) or self._is_claimed_at_tip(environment)):
+            left = listed(environment.remaining(self.system.resources(name))) or "a job that succeeds"
+            raise ViolationError("stuck", f"after a job and an approval, {name} needs {left}")
 
     def _run_denied_jobs(self) -> None:
         for name, environment in self.environments.items():
@@ -365,6 +371,16 @@ class Simulation:
                 environment.decide(unit_of(unit), abandon=abandon)
                 if abandon and unit_of(unit) == NOT_IDEMPOTENT:  # it may be partly destroyed, and so is uncertain
                     self.system.nyl(clone, "recover", "-e", name, "--unit", unit, "--retry", *_REASON)
+
+    @_take.register
+    def _tear_down(self, step: steps.TearDown) -> None:
+        environment, stopped = self.environments[step.environment], self.stopped.get(step.environment)
+        for name in stopped.units if stopped else ():
+            if unit_of(name) in environment.awaiting_teardown():
+                self.system.nyl(self.system.checkout(self.tip), "teardown", "-e", environment.name, "--unit", name)
+                environment.last_effects |= {effect.unit: effect for effect in self.system.take_effects()}
+                environment.unproven.remove(unit_of(name))
+                self._plans.clear()
 
 
 def _outdated(job: Job) -> Job:

@@ -134,6 +134,13 @@ class Recover(Step):
     abandon: bool = False
 
 
+@step
+class TearDown(Step):
+    """Run `nyl teardown` for the leaving Commands that the last job stopped because they never succeeded."""
+
+    environment: str = "dev"
+
+
 @dataclass(frozen=True)
 class Sequence:
     """Steps that start with both environments deployed. `tofu` adds the unit `db`; `reviewer` protects every gate."""

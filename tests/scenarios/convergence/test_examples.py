@@ -44,6 +44,13 @@ EXAMPLES = {
     "renamed after a killed teardown": Sequence(
         reviewer=True, steps=[Push("remove bucket"), Deploy(fault="kill-after bucket"), Revert(), Push("rename bucket")]
     ),
+    # What exists after a change that did not finish?
+    "reverted after a killed execution": Sequence(
+        reviewer=True, steps=[Push("edit account"), Deploy(fault="kill-after account"), Revert()]
+    ),
+    "reverted Command that never succeeded": Sequence(
+        reviewer=True, steps=[Push("add cache"), Deploy(fault="kill-after cache"), Revert()]
+    ),
     # Is the change within what was reviewed?
     "new image for an OpenTofu unit": Sequence(tofu=True, reviewer=True, steps=[Push("edit image")]),
     "teardown that no comment showed": Sequence(steps=[Push("remove bucket")]),
