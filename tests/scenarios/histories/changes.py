@@ -98,16 +98,17 @@ def _replace_db(name: str, like: Unit | None = None, **values: object) -> Source
 class Change:
     """The commits of a change, and the units with work to do, which a fault can hit.
 
-    A routine change must not need an operator. The others are mistakes, which nyl may stop.
+    Without a fault, a routine change must finish in `runs` runs. The others are mistakes, which nyl may stop.
     """
 
     commits: tuple[Source, ...]
     targets: tuple[str, ...]
     routine: bool
+    runs: int = 1
 
 
-def _routine(targets: str, *commits: Source) -> Change:
-    return Change(commits, tuple(targets.split()), routine=True)
+def _routine(targets: str, *commits: Source, runs: int = 1) -> Change:
+    return Change(commits, tuple(targets.split()), routine=True, runs=runs)
 
 
 def _mistake(targets: str, *commits: Source) -> Change:
@@ -127,7 +128,8 @@ CHANGES = {
     "switch-producer": _routine("db2 app db", _replace_db("db2")),
     "rename-and-edit": _routine("store", _replace_db("store", BASE["db"], moved_from="db", version=2)),
     "retain-and-remove": _routine("app", _RETAINED_DB, remove(BASE, "db", "app")),
-    "change-kind": _routine("db", edit(BASE, "db", other_kind=True)),
+    # The new kind starts in the run after the old kind's teardown.
+    "change-kind": _routine("db", edit(BASE, "db", other_kind=True), runs=2),
     "migrate": _routine("db app", edit(edit(BASE, "db", version=2, forward_only=True), "app", version=2)),
     "rename-unannounced": _mistake("store db", _replace_db("store", BASE["db"])),
     "copy-unit": _mistake("reports", add(BASE, "reports", BASE["db"], owner="reports")),

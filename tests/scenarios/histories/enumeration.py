@@ -46,8 +46,8 @@ def all_histories() -> Iterator[History]:
 def selection() -> tuple[History, ...]:
     """A few histories that contain every required pair.
 
-    Each change meets each fault once, with the style, target and follow-up that add the most new pairs. Every change
-    starts with another fault, because its first history is the one that uses OpenTofu.
+    Each change meets each fault once, with the style, target and follow-up that add the most new pairs. OpenTofu is
+    slow, so each change uses it with only one fault, and the faults take turns.
     """
     histories = sorted(all_histories(), key=lambda history: zlib.crc32(str(history).encode()))
     selected: list[History] = []
@@ -59,19 +59,18 @@ def selection() -> tuple[History, ...]:
 
     for number, change in enumerate(CHANGES):
         candidates = [history for history in histories if history.change == change]
-        first = number % len(FAULTS)
-        for fault in FAULTS[first:] + FAULTS[:first]:
-            select([history for history in candidates if history.fault == fault])
+        for fault in FAULTS:
+            uses_tofu = fault == FAULTS[number % len(FAULTS)]
+            select([each for each in candidates if each.fault == fault and (each.style == "tofu") == uses_tofu])
     while missing := [history for history in histories if _required_pairs(history) - covered]:
         select(missing)
     return tuple(selected)
 
 
-def _gain(history: History, covered: set[Pair]) -> tuple[int, bool, int]:
-    """OpenTofu is slow, so it is selected only for a required pair."""
+def _gain(history: History, covered: set[Pair]) -> tuple[int, int]:
     required = _required_pairs(history) - covered
     welcome = _welcome_pairs(history) - covered
-    return len(required), history.style != "tofu", len(welcome)
+    return len(required), len(welcome)
 
 
 def _required_pairs(history: History) -> set[Pair]:

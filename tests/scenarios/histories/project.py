@@ -8,14 +8,14 @@ from tests.support.worlds.declarations import environment, from_unit, resource
 ENVIRONMENTS = ("dev", "core")
 
 _SCRIPT = """\
-world=${HOME%/*} action=$1 kind=$2 resource=$3 owner=$4
+world=${HOME%/*} unit=${NYL_UNIT:-$UNIT} action=$1 kind=$2 resource=$3 owner=$4
 shift 4
 file=$world/cloud/$resource
-log() { echo "$1 $action $NYL_UNIT $kind $resource $owner $2" >> "$world/events"; }
+log() { echo "$1 $action $unit $kind $resource $owner $2" >> "$world/events"; }
 read -r fault < "$world/fault"
 
 log start
-if [ "$fault" = "before $NYL_UNIT" ]; then exit 1; fi
+if [ "$fault" = "before $unit" ]; then exit 1; fi
 if [ "$action" = teardown ]; then
   rm -f "$file"
 else
@@ -24,7 +24,7 @@ else
   echo "{\\"id\\": \\"$resource\\"}" > "${NYL_OUTPUTS:-/dev/null}"
 fi
 log effect "$*"
-if [ "$fault" = "after $NYL_UNIT" ]; then exit 1; fi
+if [ "$fault" = "after $unit" ]; then exit 1; fi
 log finish
 """
 
@@ -34,7 +34,6 @@ _MODULE = """\
 terraform {
   backend "local" {}
 }
-variable "unit" { type = string }
 variable "resource" { type = string }
 variable "owner" { type = string }
 variable "settings" { type = list(string) }
@@ -46,16 +45,16 @@ variable "token" {
   }
 }
 resource "terraform_data" "resource" {
-  input = { unit = var.unit, arguments = "OpenTofu ${var.resource} ${var.owner}" }
+  input = "OpenTofu ${var.resource} ${var.owner}"
   provisioner "local-exec" {
     when    = destroy
-    command = "NYL_UNIT=${self.input.unit} sh cloud.sh teardown ${self.input.arguments}"
+    command = "sh cloud.sh teardown ${self.input}"
   }
 }
 resource "terraform_data" "settings" {
-  triggers_replace = join(" ", concat([terraform_data.resource.input.arguments], var.settings))
+  triggers_replace = join(" ", concat([terraform_data.resource.input], var.settings))
   provisioner "local-exec" {
-    command = "NYL_UNIT=${var.unit} sh cloud.sh apply ${self.triggers_replace}"
+    command = "sh cloud.sh apply ${self.triggers_replace}"
   }
 }
 output "id" { value = var.resource }
@@ -63,7 +62,7 @@ output "id" { value = var.resource }
 
 _OUTPUTS = {"id": {"type": "string"}}
 
-FIXED_FILES = {"cloud/cloud.sh": _SCRIPT, "cloud/main.tf": _MODULE} | {
+_FIXED_FILES = {"cloud.sh": _SCRIPT} | {
     f"environments/{name}.yaml": environment(name, unitSelector={"matchLabels": {"in": name}}) for name in ENVIRONMENTS
 }
 
@@ -76,8 +75,21 @@ def secrets(name: str, *, valid: bool = True) -> dict[str, str]:
     return {f"{prefix}_KEY": "", f"{prefix}_TOKEN": "expired-token"}
 
 
-def units_file(source: Source, style: Style, states: Path) -> str:
-    """The declarations. Each resource has its own OpenTofu state in `states`."""
+def module_files(unit: Unit) -> dict[str, str]:
+    """Unrelated units need different modules: nyl suspects a rename if a new unit has a leaving unit's files."""
+    return {"cloud.sh": _SCRIPT, "main.tf": f"# The module of {unit.owner}.\n{_MODULE}"}
+
+
+def files(source: Source, style: Style, states: Path) -> dict[str, str]:
+    """The declarations and their modules. Each resource has its own OpenTofu state in `states`."""
+    texts = _FIXED_FILES | {"units.yaml": _declarations(source, style, states)}
+    for unit in source.values():
+        if style.kind_of(unit) != COMMAND:
+            texts |= {f"modules/{unit.owner}/{name}": text for name, text in module_files(unit).items()}
+    return texts
+
+
+def _declarations(source: Source, style: Style, states: Path) -> str:
     documents = []
     for name, unit in source.items():
         kind = style.kind_of(unit)
@@ -94,9 +106,9 @@ def _command(unit: Unit, settings: list, style: Style) -> dict[str, object]:
         return {"command": ["true", *settings]}
     identity = [COMMAND, unit.resource, unit.owner]
     return {
-        "command": ["missing-tool" if unit.broken else "sh", "cloud/cloud.sh", "apply", *identity, *settings],
-        "teardown": {"command": ["sh", "cloud/cloud.sh", "teardown", *identity], "idempotent": style.idempotent},
-        "files": ["cloud/cloud.sh"],
+        "command": ["missing-tool" if unit.broken else "sh", "cloud.sh", "apply", *identity, *settings],
+        "teardown": {"command": ["sh", "cloud.sh", "teardown", *identity], "idempotent": style.idempotent},
+        "files": ["cloud.sh"],
         "idempotent": style.idempotent,
         "outputs": _OUTPUTS,
         "env": {"secrets": {"KEY": f"{unit.resource}-key"}},
@@ -105,11 +117,11 @@ def _command(unit: Unit, settings: list, style: Style) -> dict[str, object]:
 
 def _opentofu(name: str, unit: Unit, settings: list, states: Path) -> dict[str, object]:
     return {
-        "source": {"path": "cloud"},
+        "source": {"path": f"modules/{unit.owner}"},
         "backend": {"path": str(states / f"{unit.resource}.tfstate")},
-        "variables": {"unit": name, "resource": unit.resource, "owner": unit.owner, "settings": settings},
+        "variables": {"resource": unit.resource, "owner": unit.owner, "settings": settings},
         "outputs": {"missing": {"type": "string"}} if unit.broken else _OUTPUTS,
-        "env": {"secrets": {"TF_VAR_token": f"{unit.resource}-token"}},
+        "env": {"values": {"UNIT": name}, "secrets": {"TF_VAR_token": f"{unit.resource}-token"}},
     }
 
 

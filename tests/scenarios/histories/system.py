@@ -1,7 +1,6 @@
 """The real system: a repository, nyl, and the resources. The model checks every command that runs."""
 
 import json
-import shutil
 import subprocess
 from collections.abc import Set
 from dataclasses import dataclass, field
@@ -46,8 +45,6 @@ class System:
     def deployed(cls, directory: Path, style: Style) -> "System":
         """A new project with the units of `BASE`, next to another team's resource."""
         system = cls(World(directory), Model(style))
-        for path, text in project.FIXED_FILES.items():
-            system.world.write(path, text)
         (directory / "cloud").mkdir()
         (directory / "fault").write_text("\n")
         system._create_foreign_resource()
@@ -65,7 +62,8 @@ class System:
         removed = [f"{name}: removed" for name in before if name not in source]
         self.transcript.append("\n      ".join(["git push", *changed, *removed]))
         self.model.declare(source)
-        self.world.write("units.yaml", project.units_file(source, self.model.style, self.world.tmp / "states"))
+        for path, text in project.files(source, self.model.style, self.world.tmp / "states").items():
+            self.world.write(path, text)
         return self.world.commit(branch=branch)
 
     def save(self, plan: Outcome) -> str:
@@ -123,8 +121,11 @@ class System:
     def _create_foreign_resource(self) -> None:
         """With OpenTofu, it also has a state, which a unit with the same backend would destroy."""
         world, name = self.world, FOREIGN.resource
-        directory = shutil.copytree(world.root / "cloud", world.tmp / "other-team")
-        variables = {"unit": name, "resource": name, "owner": FOREIGN.owner, "settings": ["v1"], "token": "theirs"}
+        directory = world.tmp / "other-team"
+        directory.mkdir()
+        for file, text in project.module_files(FOREIGN).items():
+            (directory / file).write_text(text)
+        variables = {"resource": name, "owner": FOREIGN.owner, "settings": ["v1"], "token": "theirs"}
         (directory / "terraform.tfvars.json").write_text(json.dumps(variables))
         commands = [f"sh cloud.sh apply Command {name} {FOREIGN.owner} v1"]
         if self.model.style.kind == OPENTOFU:

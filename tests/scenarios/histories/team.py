@@ -42,7 +42,9 @@ class Team:
         if fault == "held":
             self._hold(target)
         if fault == "none" and self._change.routine:
-            self._apply_plan()
+            codes = [self._apply_plan().code for _ in range(self._change.runs)]
+            if codes[-1] != 0:
+                raise ViolationError("blocked", "a routine change did not finish, although nothing failed")
         elif self._reconcile(fault=fault, target=target).code < 0:
             for environment in self._environments():
                 self.system.nyl("lease", "break", "-e", environment, *_REASON)
@@ -58,12 +60,11 @@ class Team:
         if self.system.nyl("hold", "-e", environment, "--unit", name, *_REASON).code == 0:
             self._held.add((environment, name))
 
-    def _apply_plan(self) -> None:
+    def _apply_plan(self) -> Outcome:
         plan = self.system.nyl("plan", "-e", "dev", "--preview")
         if plan.mentions("--allow-dependents"):
             raise ViolationError("blocked", "the plan of a routine change asks for --allow-dependents")
-        if self._reconcile("--plan", self.system.save(plan)).code != 0:
-            raise ViolationError("blocked", "a routine change did not finish in one run of its plan")
+        return self._reconcile("--plan", self.system.save(plan))
 
     # The follow-up
 
@@ -108,7 +109,8 @@ class Team:
             if outcome.code == 0 and not self._held:
                 return True
             steps = [self._resume(outcome), self._recover_all(outcome), self._approve(outcome)]
-            if not (any(steps) or outcome.has_run_scripts or self._decide_teardown(outcome)):
+            has_progressed = outcome.has_run_scripts or outcome.units("removed")
+            if not (any(steps) or has_progressed or self._decide_teardown(outcome)):
                 break
         return False
 
