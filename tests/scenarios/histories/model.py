@@ -174,7 +174,6 @@ class Model:
         if event.action == "apply":
             self.succeeded.add(event.unit)
         else:
-            self.started.discard(event.unit)
             self.succeeded.discard(event.unit)
 
     def _resource_of(self, unit: Unit) -> Resource:

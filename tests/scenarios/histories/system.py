@@ -31,6 +31,11 @@ class Outcome:
     def mentions(self, text: str) -> bool:
         return text in json.dumps(self.report)
 
+    def followed_by(self, other: "Outcome") -> "Outcome":
+        """The outcome of both commands together, with the second one's report."""
+        has_run_scripts = self.has_run_scripts or other.has_run_scripts
+        return Outcome(self.code or other.code, other.report, self.results | other.results, has_run_scripts)
+
 
 @dataclass
 class System:

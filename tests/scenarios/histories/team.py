@@ -1,6 +1,7 @@
 """The people in a history: they merge the change, follow up on the fault, and operate nyl until it exits 0."""
 
 from dataclasses import dataclass, field
+from functools import reduce
 
 from tests.scenarios.convergence.model import ViolationError
 from tests.scenarios.histories.changes import BASE, CHANGES, Change, Source, edit, remove
@@ -9,6 +10,7 @@ from tests.scenarios.histories.model import Model
 from tests.scenarios.histories.system import Outcome, System
 
 _REASON = ("--reason", "Checked the resources")
+_RECONCILE = ("reconcile", "--allow-teardown", "--concurrency", "1")
 _MAX_RUNS = 8
 _WITHOUT_EFFECT = ("unstarted", "held", "unapproved")
 
@@ -17,7 +19,7 @@ _WITHOUT_EFFECT = ("unstarted", "held", "unapproved")
 class Team:
     system: System
     history: History
-    _options: tuple[str, ...] = ()
+    _is_rolling_back: bool = False
     _held: set[tuple[str, str]] = field(default_factory=set)
     _approved: set[tuple[str, str]] = field(default_factory=set)
 
@@ -76,7 +78,7 @@ class Team:
                 self.system.push(BASE)
             case "rollback":
                 model.roll_back(BASE)
-                self._options = ("--source", self.system.first_commit)
+                self._is_rolling_back = True
             case "edit":
                 self.system.push(edit(model.source, target, version=9))
             case "remove":
@@ -153,17 +155,25 @@ class Team:
         waiting = outcome.units("pending-teardown")
         consumers_first = sorted(waiting, key=lambda unit: bool(model.users(model.declarations[unit[1]].resource)))
         for environment, name in consumers_first:
-            command = ("teardown",) if self._is_disposable(name) else ("state", "forget")
             if name not in model.started:
-                raise ViolationError("blocked", f"{name} never started, but waits for `nyl {' '.join(command)}`")
-            if self._change.routine and name in model.succeeded and command == ("teardown",):
-                raise ViolationError("blocked", f"{name} needs `nyl teardown` after a routine change")
-            approved = self._approved & {(environment, name)} if command == ("teardown",) else set()
-            if self._run(*command, "-e", environment, "--unit", name, approved=approved).code == 0:
-                if command != ("teardown",):
-                    model.forget(name)
+                raise ViolationError("blocked", f"{name} never started, but waits for an operator")
+            remove_unit = self._tear_down if self._is_disposable(name) else self._forget
+            if remove_unit(environment, name):
+                self._approved.discard((environment, name))
                 return True
         return False
+
+    def _tear_down(self, environment: str, name: str) -> bool:
+        if self._change.routine and name in self._model.succeeded:
+            raise ViolationError("blocked", f"{name} needs `nyl teardown` after a routine change")
+        approved = self._approved & {(environment, name)}
+        return self._run("teardown", "-e", environment, "--unit", name, approved=approved).code == 0
+
+    def _forget(self, environment: str, name: str) -> bool:
+        outcome = self.system.nyl("state", "forget", "-e", environment, "--unit", name)
+        if outcome.code == 0:
+            self._model.forget(name)
+        return outcome.code == 0
 
     def _is_disposable(self, name: str) -> bool:
         """Whether a unit's resource is its own, and is either unused and unwanted or due for a replacement."""
@@ -181,9 +191,11 @@ class Team:
         return sorted({"dev"} | {unit.environment for unit in self._change.commits[-1].values()})
 
     def _reconcile(self, *options: str, fault: str = "", target: str = "") -> Outcome:
-        selection = [word for name in self._environments() for word in ("-e", name)]
-        words = ("reconcile", *selection, "--allow-teardown", "--concurrency", "1", *self._options, *options)
-        outcome = self._run(*words, approved=self._approved, fault=fault, target=target)
+        if self._is_rolling_back:
+            outcome = reduce(Outcome.followed_by, map(self._roll_back, self._environments()))
+        else:
+            selection = [word for name in self._environments() for word in ("-e", name)]
+            outcome = self._run(*_RECONCILE, *selection, *options, approved=self._approved, fault=fault, target=target)
         if self._change.routine and outcome.mentions("NYL-UNIT-MOVED"):
             raise ViolationError("blocked", "a routine change was treated as a move")
         if self._is_target_restored() and ("dev", self.history.target) in outcome.units("executed", "recovered"):
@@ -191,6 +203,11 @@ class Team:
         if outcome.code == 0 and not (self._held or self._model.decommissioned):
             self._model.check_deployed()
         return outcome
+
+    def _roll_back(self, environment: str) -> Outcome:
+        """`--source` takes one environment at a time."""
+        approved = {unit for unit in self._approved if unit[0] == environment}
+        return self._run(*_RECONCILE, "-e", environment, "--source", self.system.first_commit, approved=approved)
 
     def _is_target_restored(self) -> bool:
         """Whether the target's original declaration is back after a fault that kept the unit from starting."""
