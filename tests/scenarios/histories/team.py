@@ -125,15 +125,11 @@ class Team:
         return bool(held)
 
     def _recover_all(self, outcome: Outcome) -> bool:
-        """A unit whose attempt never started must get on without `nyl recover`."""
-        failed = outcome.units("failed", "uncertain")
-        recovered = [self._recover(*unit) for unit in failed if self._may_have_started(unit[1])]
+        """A failure before the first effect must clear without `nyl recover`, and so must any failure of OpenTofu."""
+        unfinished = {name for name, _ in self._model.unfinished}
+        failed = [unit for unit in outcome.units("failed") if unit[1] in unfinished]
+        recovered = [self._recover(*unit) for unit in (*failed, *outcome.units("uncertain"))]
         return any(recovered)
-
-    def _may_have_started(self, name: str) -> bool:
-        if (self.history.fault, self.history.target) == ("killed", name):
-            return True
-        return any(unit == name for unit, _ in self._model.unfinished)
 
     def _recover(self, environment: str, name: str) -> bool:
         outcome = self.system.nyl("recover", "-e", environment, "--unit", name, "--retry", *_REASON)
@@ -170,6 +166,9 @@ class Team:
         return self._run("teardown", "-e", environment, "--unit", name, approved=approved).code == 0
 
     def _forget(self, environment: str, name: str) -> bool:
+        if self._model.decommissioned:
+            # Only a leaving unit can be forgotten, and no reconcile may have recorded that it left.
+            self.system.nyl("reconcile", "-e", environment, "--leaving")
         outcome = self.system.nyl("state", "forget", "-e", environment, "--unit", name)
         if outcome.code == 0:
             self._model.forget(name)
