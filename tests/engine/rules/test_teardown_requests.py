@@ -146,6 +146,7 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
         "unready": TeardownDecision(TeardownStatus.UNREADY),
         "later": TeardownDecision(TeardownStatus.WAITING, others=("site",)),
         "twin": TeardownDecision(TeardownStatus.UNREQUESTED),
+        "twin's producer": TeardownDecision(TeardownStatus.BEHIND, others=("twin",)),
         "retained": TeardownDecision(TeardownStatus.HAS_PRODUCERS),
         "denied": TeardownDecision(TeardownStatus.READY),
     }

@@ -62,6 +62,8 @@ output "id" { value = var.resource }
 
 _OUTPUTS = {"id": {"type": "string"}}
 
+MODULE_FILES = {"cloud.sh": _SCRIPT, "main.tf": _MODULE}
+
 _FIXED_FILES = {"cloud.sh": _SCRIPT} | {
     f"environments/{name}.yaml": environment(name, unitSelector={"matchLabels": {"in": name}}) for name in ENVIRONMENTS
 }
@@ -75,18 +77,10 @@ def secrets(name: str, *, valid: bool = True) -> dict[str, str]:
     return {f"{prefix}_KEY": "", f"{prefix}_TOKEN": "expired-token"}
 
 
-def module_files(unit: Unit) -> dict[str, str]:
-    """Unrelated units need different modules: nyl suspects a rename if a new unit has a leaving unit's files."""
-    return {"cloud.sh": _SCRIPT, "main.tf": f"# The module of {unit.owner}.\n{_MODULE}"}
-
-
 def files(source: Source, style: Style, states: Path) -> dict[str, str]:
-    """The declarations and their modules. Each resource has its own OpenTofu state in `states`."""
-    texts = _FIXED_FILES | {"units.yaml": _declarations(source, style, states)}
-    for unit in source.values():
-        if style.kind_of(unit) != COMMAND:
-            texts |= {f"modules/{unit.owner}/{name}": text for name, text in module_files(unit).items()}
-    return texts
+    """The declarations and their module. Each resource has its own OpenTofu state in `states`."""
+    module = {f"module/{name}": text for name, text in MODULE_FILES.items()}
+    return _FIXED_FILES | module | {"units.yaml": _declarations(source, style, states)}
 
 
 def _declarations(source: Source, style: Style, states: Path) -> str:
@@ -117,7 +111,7 @@ def _command(unit: Unit, settings: list, style: Style) -> dict[str, object]:
 
 def _opentofu(name: str, unit: Unit, settings: list, states: Path) -> dict[str, object]:
     return {
-        "source": {"path": f"modules/{unit.owner}"},
+        "source": {"path": "module"},
         "backend": {"path": str(states / f"{unit.resource}.tfstate")},
         "variables": {"resource": unit.resource, "owner": unit.owner, "settings": settings},
         "outputs": {"missing": {"type": "string"}} if unit.broken else _OUTPUTS,

@@ -128,7 +128,7 @@ class System:
         world, name = self.world, FOREIGN.resource
         directory = world.tmp / "other-team"
         directory.mkdir()
-        for file, text in project.module_files(FOREIGN).items():
+        for file, text in project.MODULE_FILES.items():
             (directory / file).write_text(text)
         variables = {"resource": name, "owner": FOREIGN.owner, "settings": ["v1"], "token": "theirs"}
         (directory / "terraform.tfvars.json").write_text(json.dumps(variables))
