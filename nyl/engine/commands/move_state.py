@@ -18,7 +18,7 @@ from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, environment_named, ledger_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.holds import apply_hold
-from nyl.engine.rules.ledger import changed_documents, is_replaceable
+from nyl.engine.rules.ledger import changed_documents, is_replaceable, with_replaced_attempts
 from nyl.engine.rules.lifecycle import is_permitted, mark_retained
 from nyl.engine.rules.takeover import runs_needed
 from nyl.engine.run.transaction import (
@@ -282,7 +282,7 @@ class _UnitMove(Struct, frozen=True):
 
     def _receive(self, source: StateSnapshot, moved: StateSnapshot, target: StateSnapshot, _: Actor) -> StateChange:
         self._check(source, target)
-        desired = {}
+        moved, desired = with_replaced_attempts(moved, target, self.units), {}
         for unit in self.units:
             document, replaced = moved.desired[unit], target.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:

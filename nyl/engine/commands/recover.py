@@ -191,7 +191,8 @@ def unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
         message = f"{subject} has never succeeded, so it has no receipt to keep."
-        raise _refused(snapshot, unit, message, _retry_fix(snapshot, unit))
+        forget = f"to drop it without a teardown, run `nyl state forget -e {environment} --unit {unit}`"
+        raise _refused(snapshot, unit, message, forget if document.deletion else _retry_fix(snapshot, unit))
     if observed.condition is None and not has_attempt(document, observed):
         fix = f"check the unit's status with `nyl status -e {environment}`"
         raise _refused(snapshot, unit, f"{subject} has had no attempt since its last success.", fix)

@@ -14,7 +14,7 @@ from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import tear_down_environment
 from nyl.engine.model.requests import Selection, TeardownRequest, no_such_unit, select_environments
-from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import States, environment_named, runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
@@ -209,6 +209,10 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         wait_lease=operation.wait_lease,
     )
     section = tear_down_environment(workspace, request)
+    if kept := [row for row in section.units if row.verdict is Result.RETAINED and section.exit is Exit.OK]:
+        name = operation.environment
+        fix = f"run `nyl teardown -e {name} --all --allow-dependents`, then `nyl state delete -e {name}`"
+        raise NylError(Code.STATE_IN_USE, f"Unit {kept[0].unit} of {name} is retained: {kept[0].detail}.", fix)
     if section.exit is not Exit.OK:
         results = {row.unit: str(row.verdict) for row in section.units}
         return Report(ReportKind.OPERATION, (section,), operation=operation.name, details={"left": results})

@@ -105,6 +105,21 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     return with_known_attempts(_restored(previous, started), observed)
 
 
+def inherit_attempts(
+    document: DesiredUnit, observed: ObservedUnit | None, replaced: DesiredUnit | None, failure: ObservedUnit | None
+) -> tuple[DesiredUnit, ObservedUnit | None]:
+    """Return a renamed or moved unit's documents, with the attempts of the record that it replaces.
+
+    An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
+    """
+    if replaced is None or replaced.execution_key == document.execution_key or not has_attempt(replaced, failure):
+        return document, observed
+    document = replace(document, attempts=start_record(replaced, document, observed).attempts)
+    if failure is None or failure.condition is None:
+        return document, observed
+    return document, replace(observed or ObservedUnit(document.unit), condition=failure.condition)
+
+
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Record an attempt that only the unit's condition shows, before that condition is cleared or replaced."""
     if observed is None or observed.condition is None:

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import Problems
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import has_attempt, start_record, without_void_attempts
+from nyl.engine.rules.attempts import has_attempt, inherit_attempts, without_void_attempts
 from nyl.engine.rules.attestations import Dependencies, UnitAttestations
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import abandon_command, after_removal, is_permitted
@@ -219,10 +219,7 @@ class Ledger(Struct, dict=True):
         # The record that a rename replaces may be held; its hold applies to the renamed unit.
         replaced = (snapshot.desired[new] for new in self.renames.values() if new in snapshot.desired)
         holds = {document.unit.name: document.hold for document in replaced if document.hold}
-        carried = {
-            new: _with_attempts_of(new, snapshot, renamed) for new in self.renames.values() if new in renamed.desired
-        }
-        renamed = replace(renamed, desired={**renamed.desired, **carried})
+        renamed = with_replaced_attempts(renamed, snapshot, self.renames.values())
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=holds | self.holds)
 
 
@@ -268,6 +265,17 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
         return desired.unit.uid is None
     condition = observed.condition
     return observed.receipt is None and (condition is None or condition.state is ConditionState.FAILED)
+
+
+def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
+    """Give renamed or moved units the attempts of the records that they replace in `target`."""
+    desired, observed = dict(moved.desired), dict(moved.observed)
+    for unit in desired.keys() & set(units):
+        replaced, failure = target.desired.get(unit), target.observed.get(unit)
+        desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, failure)
+        if inherited is not None:
+            observed[unit] = inherited
+    return replace(moved, desired=desired, observed=observed)
 
 
 def written_documents(
@@ -319,16 +327,6 @@ def consumed_refs(ledger: Ledger, run: str) -> Consumption:
         runs_needed(ledger.takeover.runs, after),
         frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, after),
     )
-
-
-def _with_attempts_of(unit: str, stored: StateSnapshot, renamed: StateSnapshot) -> DesiredUnit:
-    """Return a renamed unit's document. What failed under the new name, with other inputs, is one of its attempts."""
-    document, replaced = renamed.desired[unit], stored.desired.get(unit)
-    if replaced is None or replaced.execution_key == document.execution_key:
-        return document
-    if not has_attempt(replaced, stored.observed.get(unit)):
-        return document
-    return replace(document, attempts=start_record(replaced, document, renamed.observed.get(unit)).attempts)
 
 
 def _named(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], started: str | None) -> list[str]:

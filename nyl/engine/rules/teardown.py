@@ -112,6 +112,8 @@ class TeardownFacts(Struct, frozen=True):
     """Whether it is a script whose recorded spec never succeeded."""
     protects: tuple[str, ...] = ()
     """The producers that `nyl teardown --all` spares because this unit keeps its resources."""
+    spared_for: tuple[str, ...] = ()
+    """The units that protect it in that way, directly or not."""
 
 
 class Permissions(Struct, frozen=True):
@@ -162,7 +164,7 @@ def decide_teardown(
     if facts.held:
         return TeardownDecision(TeardownStatus.HELD)
     if facts.protects:
-        reason = f"it stays in the state because it uses {', '.join(facts.protects)}"
+        reason = f"it stays in the state because it uses {', '.join(facts.protects)}; --allow-dependents releases it"
         return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
     unreviewed = _unreviewed(facts)
     if facts.effect is not LeavingEffect.TEARDOWN:
@@ -173,7 +175,7 @@ def decide_teardown(
                 TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
             )
         )
-    stuck = _decide_condition(facts) or _unrequested(facts) or unreviewed
+    stuck = _decide_condition(facts) or _unrequested(facts) or _spared(facts) or unreviewed
     if stuck is not None:
         return stuck
     document = facts.document
@@ -201,20 +203,25 @@ def block_for_dependents(decision: TeardownDecision, document: DesiredUnit, user
     """Block a teardown that has not started if the remaining units in `users` depend on it."""
     if decision.status not in READY_OR_UNAPPROVED or is_in_progress(document) or not users:
         return decision
-    return TeardownDecision(TeardownStatus.HAS_DEPENDENTS, f"used by {', '.join(users)}", tuple(users))
+    return _used_by(users)
 
 
 def protected_producers(
-    needs: Mapping[str, Set[str]], order: Iterable[str], keeping: Set[str], torn_down: Set[str]
+    needs: Mapping[str, Set[str]],
+    order: Iterable[str],
+    keeping: Set[str],
+    torn_down: Set[str],
+    foreign: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, tuple[str, ...]]:
     """Return the units of `keeping` that cannot be released yet, each with its producers that are not released.
 
     A released unit leaves no record of its producers, so a repeated `nyl teardown --all` would destroy them. `order`
-    lists producers first.
+    lists producers first, and `foreign` has each unit's producers in other environments.
     """
     protected: dict[str, tuple[str, ...]] = {}
     for unit in order:
         remaining = sorted(need for need in needs[unit] if need in torn_down or need in protected)
+        remaining += (foreign or {}).get(unit, ())
         if unit in keeping and remaining:
             protected[unit] = tuple(remaining)
     return protected
@@ -296,6 +303,16 @@ def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
         command = f"`nyl teardown -e {unit.environment} --unit {unit.name}`"
         return TeardownDecision(TeardownStatus.UNREQUESTED, f"its spec never succeeded, so it waits for {command}")
     return None
+
+
+def _spared(facts: TeardownFacts) -> TeardownDecision | None:
+    if not facts.spared_for or is_in_progress(facts.document):
+        return None
+    return _used_by(facts.spared_for)
+
+
+def _used_by(users: Sequence[str]) -> TeardownDecision:
+    return TeardownDecision(TeardownStatus.HAS_DEPENDENTS, f"used by {', '.join(users)}", tuple(users))
 
 
 def _behind(facts: TeardownFacts) -> TeardownDecision | None:

@@ -13,9 +13,11 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.model.references import cycle_of, dependents_of
 from nyl.engine.prepare.states import ReadState, States
 from nyl.engine.rules.attempts import producers_of
+from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.resources import Environment
-from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.project.units import DeletionPolicy
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot, environment_names, former_names
 
 Needs = Mapping[str, frozenset[str]]
@@ -78,6 +80,29 @@ class ForeignDependents(Struct, dict=True):
             else:
                 found += [f"{name}/{user}" for user in _references_to(state[1], self.environment, unit, producer)]
         return tuple(found)
+
+    def remains(self, user: str) -> bool:
+        """Return whether a dependent in another environment is still selected there, or is retained."""
+        environment, _, name = user.partition("/")
+        state = self._read.get(environment)
+        if not isinstance(state, tuple):
+            return False
+        document = state[1].desired.get(name)
+        if document is not None and policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+            return True
+        selected = self.states.workspace.worktree.selected(self.environments[environment])
+        return any(each.name == name for each in selected)
+
+    def producers(self, document: DesiredUnit, observed: ObservedUnit | None) -> tuple[str, ...]:
+        """Return a unit's producers in other environments, except those that are gone or declare Retain."""
+        found = []
+        for used in producers_of(document, observed):
+            if used.environment is None or used.environment == self.environment:
+                continue
+            state = self._read.get(used.environment)
+            if isinstance(state, NylError) or (state is not None and _may_be_torn_down(state[1], used)):
+                found.append(f"{used.environment}/{used.unit}")
+        return tuple(dict.fromkeys(found))
 
     @cached_property
     def _read(self) -> Mapping[str, ReadState | NylError]:
@@ -143,6 +168,15 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
     return tuple(order)
 
 
+def spared_units(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
+    """Return the direct and indirect producers in `protects`, each with the retained units that it is spared for."""
+    spared: dict[str, tuple[str, ...]] = {}
+    for unit, producers in sorted(protects.items()):
+        for name in set(producers).union(*(_reachable(producer, needs) for producer in producers)):
+            spared[name] = (*spared.get(name, ()), unit)
+    return spared
+
+
 def are_local(users: Iterable[str]) -> bool:
     """Return whether all dependents of a unit are in its own environment."""
     return not any("/" in user or user.startswith(_UNREADABLE) for user in users)
@@ -159,9 +193,16 @@ def dependents_fix(environment: str, unit: str, users: Sequence[str]) -> str:
         return "restore access to the state that could not be read, then run this command again"
     options = " ".join(sorted({f"-e {user.partition('/')[0]}" for user in users if "/" in user}))
     return (
-        f"remove the references to {environment}/{unit}, or the units that have them, and apply that first with "
-        f"`nyl reconcile {options}` (add --allow-teardown for removed units); then run this command again"
+        f"deploy its consumers without {environment}/{unit} first: remove any references to it, and let "
+        f"`nyl reconcile {options}` succeed (add --allow-teardown for removed units); then run this command again"
     )
+
+
+def _may_be_torn_down(state: StateSnapshot, producer: Producer) -> bool:
+    for name, document in state.desired.items():
+        if document.unit.uid is not None and producer.unit in (name, *former_names(document)):
+            return policy_of(document.resolved_spec) is not DeletionPolicy.RETAIN
+    return False
 
 
 def _reachable(unit: str, needs: Needs) -> set[str]:

@@ -73,6 +73,8 @@ class TeardownRecord(Struct):
     confirmed: dict[str, str] = {}
     """Unit -> how its teardown wait ended."""
     errors: dict[str, NylError] = {}
+    overridable: set[str] = field(default_factory=set)
+    """Units with a dependent that remains in another environment. One that leaves should be torn down first instead."""
     unused: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown because they never ran."""
 
@@ -156,11 +158,18 @@ def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     return document.lifecycle is LifecycleState.DELETING
 
 
-def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None) -> bool:
+def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
     """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
     if document.deletion is None or document.deletion.reason is not DeletionReason.DECOMMISSION:
         return False
-    return policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or (stored is not None and is_tombstone(stored))
+    was_kept = stored is not None and is_tombstone(stored) and not keeps_only_receipt(stored, kinds)
+    return was_kept or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+
+
+def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
+    """Return whether a tombstone exists only because its unit is forward-only. It protects no producer."""
+    is_retained = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+    return is_tombstone(document) and not (is_retained or kinds.tears_down(document))
 
 
 def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:

@@ -255,10 +255,12 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> It
 
 
 def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[str]) -> str:
-    """Return the fix for a teardown that a declared or decommissioned unit of its environment stops, or ""."""
+    """Return the fix for a teardown that a declared or decommissioned unit stops, or ""."""
+    environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
+    if unit in deletions.record.overridable:
+        return f"{dependents_fix(environment, unit, users)}, or pass --allow-dependents to tear it down anyway"
     if not are_local(users):
         return ""
-    environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
     for user in users:
         if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
             return (

@@ -40,13 +40,21 @@ from nyl.engine.rules.teardown import (
 )
 from nyl.engine.run.agenda import Ended, RunFacts, RunOutcome, Started, Unblocked
 from nyl.engine.run.claims import ClaimGuard, FindClaims
-from nyl.engine.run.dependents import ForeignDependents, LeavingGraph, Needs, current_needs, teardown_order
+from nyl.engine.run.dependents import (
+    ForeignDependents,
+    LeavingGraph,
+    Needs,
+    current_needs,
+    spared_units,
+    teardown_order,
+)
 from nyl.engine.run.leaving import (
     Settlement,
     TeardownRecord,
     as_recorded,
     is_outside,
     is_tombstone,
+    keeps_only_receipt,
     keeps_resources,
     may_be_recreated,
     order_of,
@@ -98,6 +106,8 @@ class LifecycleWork(Struct):
     find_claims: FindClaims | None = None
     declared_needs: Callable[[], Needs] = dict
     """Returns the declared producers of the units that are current, which replace their recorded ones."""
+    others: ForeignDependents | None = None
+    """The states behind `foreign`."""
 
     def settle(self, ledger: Ledger) -> None:
         """Update each recorded unit's lifecycle to match the ownership set."""
@@ -159,6 +169,7 @@ class Teardowns(Struct):
     _claimed: set[str] = field(default_factory=set)
     _graph: LeavingGraph = field(default_factory=lambda: LeavingGraph({}, set()))
     _protects: Mapping[str, tuple[str, ...]] = {}
+    _spared: Mapping[str, tuple[str, ...]] = {}
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
@@ -205,6 +216,7 @@ class Teardowns(Struct):
         order = teardown_order(needs)
         self._graph = LeavingGraph(needs, outside)
         self._protects = self._protected_producers(needs, order, outside)
+        self._spared = {} if self.work.permissions.allow_dependents else spared_units(needs, self._protects)
         for name in order:
             if name in outside and self._decide_unit(name, waiting):
                 self._graph.leaving.remove(name)
@@ -313,8 +325,11 @@ class Teardowns(Struct):
     def _protected_producers(self, needs: Needs, order: Sequence[str], outside: Set[str]) -> dict[str, tuple[str, ...]]:
         recorded, stored = self.ledger.recorded, self.ledger.snapshot.desired
         torn_down = {name for name in outside if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
-        keeping = {name for name in outside - torn_down if keeps_resources(recorded[name], stored.get(name))}
-        return protected_producers(needs, reversed(order), keeping, torn_down)
+        keeping = {name for name in outside if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
+        foreign = {}
+        if self.work.others and not self.work.permissions.allow_dependents:
+            foreign = {name: self.work.others.producers(recorded[name], self._observed(name)) for name in keeping}
+        return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
 
     def _facts(
         self, name: str, document: DesiredUnit, consumers: frozenset[str], waiting: Mapping[str, frozenset[str]]
@@ -333,6 +348,7 @@ class Teardowns(Struct):
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             unproven=is_unproven(document, self._observed(name)),
             protects=self._protects.get(name, ()),
+            spared_for=self._spared.get(name, ()),
         )
         if facts.held or effect is not LeavingEffect.TEARDOWN:
             return facts
@@ -419,21 +435,24 @@ class Teardowns(Struct):
 
     def _check_dependents(self, name: str) -> bool:
         """Return whether the unit has no remaining dependents or they are overridden, and record the decision."""
-        document = self.record.documents[name]
+        document, kinds = self.record.documents[name], self.work.kinds
         if is_in_progress(document):
             return True
         remaining = map(self.ledger.desired_of, sorted(self._graph.consumers[name] - self._graph.leaving))
-        consumers = [consumer for consumer in remaining if consumer and consumer.unit.uid]
+        consumers = [each for each in remaining if each and each.unit.uid and not keeps_only_receipt(each, kinds)]
         if may_be_recreated(document, self.work.owned):
             # Its declared consumers wait for the new incarnation, so waiting for them would deadlock.
             consumers = [each for each in consumers if is_tombstone(each) or each.unit.name in self._protects]
-        users = (*(consumer.unit.name for consumer in consumers), *self.work.foreign(name))
+        foreign = self.work.foreign(name)
+        users = (*(consumer.unit.name for consumer in consumers), *foreign)
         if not users:
             return True
         if self.work.permissions.allow_dependents:
             if self.record.decisions[name].status is TeardownStatus.READY:
                 self.record.allowed[name] = users
             return True
+        if self.work.others and any(map(self.work.others.remains, foreign)):
+            self.record.overridable.add(name)
         self.record.decisions[name] = block_for_dependents(self.record.decisions[name], document, users)
         return False
 
@@ -452,6 +471,7 @@ def lifecycle_work(
         states, facts.environment, states.workspace.worktree.environments, is_preview=executor is None
     )
     work = LifecycleWork(facts, permissions, owned, RecordedKinds(states.workspace.recorded_driver), foreign, deletes)
+    work.others = foreign
     if executor is None:
         return work
     from nyl.engine.run.new_claims import ClaimFinder

@@ -197,8 +197,29 @@ def test_a_failure_under_a_new_name_still_counts_once_the_rename_is_announced(sh
     deploy(declare(remove(shop, "app"), "web", "app", version=2, uses=["db"], fails=True), exits=3)
     shop.git("checkout", "HEAD^", "--", "units/app.yaml")
     text = (shop.project / "units/app.yaml").read_text().replace("name: app", "name: web")
-    deploy(remove(shop, "app").write("units/web.yaml", f"{text}  movedFrom: app\n"))
+    deploy(remove(shop, "app").write("units/web.yaml", f"{text}  movedFrom: app\n"), exits=3)
+    recover(shop, "web", "--retry")
+    shop.reconcile()
     assert cloud(shop) == {"app": 1, "db": 1}
+
+
+def test_a_failure_in_another_environment_still_counts_once_the_unit_is_moved(shop):
+    deploy(declare(shop, "zone", idempotent=True))
+    shop.environment("core", unitSelector={"matchLabels": {"in": "core"}})
+    declare(shop, "zone", version=2, fails=True, idempotent=True, environment="core").initialise("core")
+    shop.reconcile("-e", "core", exits=3)
+    shop.nyl("state", "move", "-e", "core", "--from-environment", "dev", "--unit", "zone")
+    deploy(declare(shop, "zone", idempotent=True, environment="core"), "-e", "core")
+    assert cloud(shop)["zone"] == 1
+
+
+def test_the_preview_of_tearing_down_everything_shows_the_spared_units(shop):
+    deploy(declare(declare(shop, "backup", uses=["app"], deletionPolicy="Retain"), "web", uses=["app"]))
+    preview = shop.plan("--teardown", "--all")
+    assert {each["unit"] for each in preview.diagnostics if each["code"] == "NYL-TEARDOWN-HAS-DEPENDENTS"} == {
+        "app",
+        "db",
+    }
 
 
 def test_a_killed_run_of_another_environment_protects_the_producers_that_it_started_to_use(shop):
@@ -207,3 +228,20 @@ def test_a_killed_run_of_another_environment_protects_the_producers_that_it_star
     declare(shop, "cdn", environment="edge", values={"zone": from_unit("zone", "id", "dev")}).initialise("edge")
     die_in(shop, "after work on cdn", "reconcile", "-e", "edge")
     assert "NYL-TEARDOWN-HAS-DEPENDENTS" in deploy(remove(shop, "zone", "cdn"), exits=2).codes
+
+
+def test_a_retained_unit_protects_its_producer_in_another_environment_after_its_own_is_torn_down(shop):
+    shop.environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
+    declare(shop, "cdn", environment="edge", values={"db": from_unit("db", "id", "dev")}, deletionPolicy="Retain")
+    shop.initialise("edge").reconcile("-e", "edge")
+    edge = ("teardown", "-e", "edge", "--all")
+    assert shop.report(*edge).verdicts("edge") == {"cdn": "retained"}
+    assert "--all --allow-dependents`" in shop.nyl("state", "delete", "-e", "edge", "--teardown", exits=1).stderr
+    assert "--allow-dependents" in shop.report(*TEARDOWN, exits=2).stdout
+    assert "db" in cloud(shop)
+    assert shop.report(*edge, "--allow-dependents").verdicts("edge") == {"cdn": "released"}
+
+
+def test_a_removed_migration_without_a_teardown_does_not_protect_its_database(shop):
+    deploy(shop.unit("migrate", labels={"in": "dev"}, forwardOnly=True, dependsOn=["db"]))
+    assert deploy(remove(shop, "migrate", "app", "db")).verdicts()["db"] == "removed"
