@@ -15,7 +15,7 @@ from tests.support.actions.commands import KNOWN, parse
 from tests.support.environment import clean_environment
 
 SCRIPT = """
-import os, time
+import os, sys
 from nyl.core.clock import SystemClock
 from nyl.engine.model.events import UnitEnded, UnitStarted, WaveStarted
 from nyl.engine.model.results import Result
@@ -23,16 +23,16 @@ from nyl.report.progress import ProgressMode, progress_view
 with progress_view(ProgressMode.AUTO, os.environ, SystemClock(), unit_output=True) as show:
     show(WaveStarted('dev', 1, 0, 3))
     show(UnitStarted('dev', 'database', 'no receipt'))
-    time.sleep(0.4)
+    sys.stdin.read()
     show(UnitEnded('dev', 'database', Result.EXECUTED, 0.4))
 """
 
 
-def on_a_terminal(home: Path, **variables: str) -> str:
-    """What the script prints when its stderr is a terminal of 80 columns."""
+def on_a_terminal(home: Path, awaited: str = "", **variables: str) -> str:
+    """What the script prints when its stderr is a terminal of 80 columns. Its unit runs until `awaited` appears."""
     ours, theirs = pty.openpty()
     environ = clean_environment(home) | {"COLUMNS": "80", "LINES": "24"} | variables
-    child = subprocess.Popen([sys.executable, "-c", SCRIPT], stderr=theirs, stdin=theirs, env=environ)
+    child = subprocess.Popen([sys.executable, "-c", SCRIPT], stderr=theirs, stdin=subprocess.PIPE, env=environ)
     os.close(theirs)
     text = b""
     poller = select.poll()  # a process of many tests has more open files than `select` takes
@@ -40,17 +40,21 @@ def on_a_terminal(home: Path, **variables: str) -> str:
     try:
         while poller.poll(10_000):
             text += os.read(ours, 4096)
+            if awaited.encode() in text:
+                child.stdin.close()
     except OSError:
         pass  # the other side of a terminal closes with an error
     finally:
         os.close(ours)
+        child.stdin.close()
         child.wait(10)
     return text.decode()
 
 
 def test_a_terminal_gets_a_live_view_that_it_is_left_clean_of(tmp_path: Path) -> None:
-    text = on_a_terminal(tmp_path, TERM="xterm-256color")
-    assert "0 of 3 done, 1 running, 2 waiting" in text
+    progress = "0 of 3 done, 1 running, 2 waiting"
+    text = on_a_terminal(tmp_path, progress, TERM="xterm-256color")
+    assert progress in text
     assert "dev/database\x1b[0m: executed in 0.4s" in text
     assert text.count("\x1b[?25l") == text.count("\x1b[?25h") == 1
 
