@@ -7,7 +7,7 @@ import tomllib
 import pytest
 import yaml
 
-from tests.compatibility.snapshot import FIXTURE, RELEASES
+from tests.compatibility.snapshot import FIXTURE
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
@@ -70,7 +70,7 @@ def test_a_misspelt_name_in_the_stages_is_reported(world: World) -> None:
     assert (error["message"].startswith("`prodution`"), error["fix"].endswith("mean production?")) == (True, True)
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", ["4db1baa", "fc6d777"])  # later releases keep their settings in nyl.toml
 def test_an_earlier_releases_secrets_are_carried_over_and_other_edits_are_listed(world: World, release: str) -> None:
     workflows = shutil.copytree(FIXTURE / release / "workflows", world.environment().root / ".github/workflows")
     plan = workflows / "nyl-plan.yml"
