@@ -75,6 +75,7 @@ UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
         "a consumer's teardown waits": (facts(consumers=WEB, waiting=WEB), "waiting", "waiting"),
         "retained, and a consumer is leaving": (facts(effect=RETAIN, consumers=WEB), "behind", "behind"),
         "released, and a consumer is leaving": (facts(effect=RELEASE, consumers=WEB), "behind", "behind"),
+        "a retained unit uses it": (facts(consumers=WEB, spared_for=("backup",)), "has-dependents", "has-dependents"),
         "released, but it protects a producer": (
             facts(effect=RELEASE, protects=("db",)),
             "has-producers",
@@ -156,6 +157,12 @@ def test_a_teardown_starts_within_its_approval_and_reviewed_limit(approval, reco
 def test_a_retained_unit_is_released_only_with_its_producers(keeping, protected):
     needs, kept = {"net": set(), "db": {"net"}, "web": {"db"}}, set(keeping.split())
     assert protected_producers(needs, needs, kept, needs.keys() - kept) == protected
+
+
+def test_a_producer_in_another_environment_keeps_a_retained_unit_and_its_retained_consumers() -> None:
+    needs = {"db": set(), "backup": {"db"}}
+    protected = protected_producers(needs, needs, needs.keys(), set(), {"db": ("infra/key",)})
+    assert protected == {"db": ("infra/key",), "backup": ("db",)}
 
 
 def test_a_teardown_that_could_not_complete_starts_once_an_operator_accepts_that() -> None:
