@@ -245,3 +245,22 @@ def test_a_retained_unit_protects_its_producer_in_another_environment_after_its_
 def test_a_removed_migration_without_a_teardown_does_not_protect_its_database(shop):
     deploy(shop.unit("migrate", labels={"in": "dev"}, forwardOnly=True, dependsOn=["db"]))
     assert deploy(remove(shop, "migrate", "app", "db")).verdicts()["db"] == "removed"
+
+
+def test_a_rollback_skips_a_forward_only_unit_after_its_failure_was_retried(shop):
+    deploy(declare(shop, "migrate", forwardOnly=True))
+    older = shop.git("rev-parse", "HEAD")
+    deploy(declare(shop, "migrate", version=2, fails=True, forwardOnly=True), exits=3)
+    recover(shop, "migrate", "--retry")
+    assert "NYL-UNIT-FORWARD-ONLY" in shop.forget().reconcile("--source", older).codes
+    assert shop.ran() == []
+
+
+def test_an_abandoned_teardown_is_an_attempt_that_an_operator_can_discard(shop):
+    deploy(declare(shop, "cdn", teardown="false"))
+    deploy(remove(shop, "cdn"), exits=3)
+    assert "--abandon-teardown" in recover(shop, "cdn", "--unchanged", exits=1).stderr
+    recover(shop, "cdn", "--abandon-teardown")
+    recover(shop, "cdn", "--unchanged")
+    revert(shop)
+    assert (shop.reconcile().verdicts()["cdn"], shop.ran()) == ("current", [])
