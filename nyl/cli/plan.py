@@ -19,6 +19,7 @@ from nyl.cli.shared.options import (
     units_option,
     works_locally,
 )
+from nyl.core.sentences import REASON
 from nyl.core.structs import replace
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
 @click.option(
     "--preview", is_flag=True, help="Also plan units that wait for a producer, and environments without state."
 )
+@click.option("--reapply", is_flag=True, help="Plan the units of --unit even if they are current.")
 @click.option("--fail-on-leaving", is_flag=True, help="Exit 1 when units leave the ownership set.")
 @click.option("--detailed-exitcode", is_flag=True, help="Also exit 2 when units would execute.")
 @click.option("--teardown", is_flag=True, help="Show what `nyl teardown` would do; needs --unit or --all.")
@@ -60,6 +62,7 @@ def command(
     base: str | None,
     explain: tuple[str, ...],
     preview: bool,
+    reapply: bool,
     fail_on_leaving: bool,
     detailed_exitcode: bool,
     teardown: bool,
@@ -73,6 +76,8 @@ def command(
     Does not write state or take the lease. Exits 0 on success, or 2 if a unit is blocked or waiting.
     """
     _check_options(units, source, base, teardown=teardown, everything=everything)
+    if reapply and (teardown or not units):
+        raise click.UsageError("--reapply requires --unit, and cannot be combined with --teardown.")
     if teardown and (source.is_given or explain or preview or fail_on_leaving or detailed_exitcode):
         raise click.UsageError(
             "--teardown uses only recorded state and cannot be combined with --source, --worktree, "
@@ -92,6 +97,7 @@ def command(
         detailed_exitcode=detailed_exitcode,
         concurrency=concurrency,
         preview=preview,
+        reapply=reapply,
     )
     view = View(Form(output), targets)
     return _plan_teardown(request, view) if teardown else _plan_reconcile(request, base, view)
@@ -156,6 +162,7 @@ def _repeated_options(request: "PlanRequest") -> list[str]:
     """Return the options that the suggested command needs to do what was planned."""
     return [
         *(word for unit in request.units for word in ("--unit", unit)),
+        *(["--reapply", "--reason", REASON] if request.reapply else []),
         *(["--worktree"] if request.source.worktree else []),
         *(["--source", request.source.override] if request.source.override else []),
     ]

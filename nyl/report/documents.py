@@ -170,6 +170,7 @@ def _without_none(values: Mapping[str, Any]) -> Document:
 def _unit(unit: UnitReport) -> Document:
     return {"kind": unit.kind, **_verdict(unit), "detail": unit.detail} | _without_none(
         {
+            "cause": unit.cause,
             "movedFrom": unit.moved_from,
             "executionKey": unit.execution_key,
             "outputs": unit.outputs,

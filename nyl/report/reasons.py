@@ -1,37 +1,21 @@
 """Explain to people why a unit runs or waits, such as "`app/main.py` changed".
 
-JSON reports and state keep the engine's own reasons. A reason that this module does not know is passed through. The
+JSON reports and state keep the engine's own reasons. Only their typed parts have another wording for people. The
 results are plain text with names in backticks, and still need escaping for a terminal, Markdown or HTML.
 """
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
-from nyl.engine.model.results import Explanation, ProducerWait, Report, UnitReport
+from nyl.engine.model.results import Explanation, Report, UnitReport
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, ProducerWait
 
 if TYPE_CHECKING:  # runs without policies do not import them, so results are compared by value
     from nyl.engine.model.policies import PolicyResult
 
-_INPUTS_CHANGED = "execution inputs changed"
-_NEW = "not deployed yet"
-_PHRASES = {
-    "no receipt": _NEW,
-    "not evaluated": "`nyl plan` checks its inputs",
-    "its receipt predates a repair": "changed with `nyl exec` since its last run",
-    "left the ownership set (removed)": "its declaration was removed",
-    "left the ownership set (deselected)": "the environment no longer selects it",
-    "left the ownership set (disabled)": "it was disabled",
-    "deleted (omission)": "it left the environment",
-    "deleted (decommission)": "its teardown was requested",
-}
-_UNAVAILABLE = re.compile(
-    r"([a-z0-9/-]+) (?:has no current receipt|has no receipt yet|is blocked|must run again first|would change(?::.*)?)"
-)
-_DENIED_BEFORE = re.compile(r"the last \w+ failed and may be retried: (polic.*) denied the plan")
 _VERBS = {"~": "changed", "+": "added", "-": "removed"}
 _POLICY_RESULTS = {"pass": "passed", "fail": "failed", "waived": "failed and was waived", "skipped": "was skipped"}
 _ENFORCEMENTS = {"deny": "denied the plan", "approval": "failed and needs a waiver", "warn": "failed (warning only)"}
@@ -43,32 +27,29 @@ def reason_text(unit: UnitReport) -> str:
     """Return why a unit runs, ran or waits, followed by its detail. The result may be empty."""
     if unit.wait is not None:
         return _wait_text(unit, unit.wait)
-    return "; ".join(dict.fromkeys(filter(None, (_reworded_for(unit, unit.reason), detail_text(unit)))))
+    clauses = dict.fromkeys(clauses_of(Clauses(unit.reason, unit.detail)))
+    return reworded(Clauses(*clauses), unit.changed)
 
 
 def detail_text(unit: UnitReport) -> str:
     """Return a unit's detail without the reason that it ran."""
-    return _reworded_for(unit, unit.detail)
+    return reworded(unit.detail, unit.changed)
 
 
-def _reworded_for(unit: UnitReport, text: str) -> str:
-    # The text of any other unit may quote a tool, which can print `traffic is blocked`.
-    return reworded(text, unit.changed, names_producers=unit.verdict in ("blocked", "held"))
-
-
-def reworded(reason: str, changed: Explanation | None = None, *, names_producers: bool = False) -> str:
-    """Reword the engine's reason, in which semicolons separate the clauses."""
-    clauses, awaited = list[str](), list[str]()
-    for clause in reason.split("; "):
-        if names_producers and (match := _UNAVAILABLE.fullmatch(clause)):
-            awaited.append(match[1])
-        elif match := _DENIED_BEFORE.fullmatch(clause):
-            clauses.append(f"{match[1]} denied its previous plan")
-        elif clause == _INPUTS_CHANGED:
-            clauses.append(changes_text(changed) or "its inputs changed")
-        else:
-            clauses.append(_PHRASES.get(clause, clause).replace(f": {_INPUTS_CHANGED}", ": its inputs changed"))
-    return "; ".join([*clauses, f"waits for {_names(awaited)}"] if awaited else clauses)
+def reworded(text: object, changed: Explanation | None = None) -> str:
+    """Word a text for people. `changed` describes the inputs of the unit that the text is about."""
+    if text == INPUTS_CHANGED and (changes := changes_text(changed)):
+        return changes
+    if isinstance(text, Phrase):
+        return text.for_people or text.text
+    if not isinstance(text, Sentence):
+        return str(text)
+    # A sentence may quote the reason of another unit.
+    own = changed if isinstance(text, Clauses) else None
+    parts = [reworded(part, own) for part in text.parts if not isinstance(part, Awaited)]
+    if awaited := [part.producer for part in text.parts if isinstance(part, Awaited)]:
+        parts.append(f"waits for {_names(awaited)}")
+    return text.separator.join(parts)
 
 
 def changes_text(changed: Explanation | None, *, with_values: bool = True) -> str:
@@ -92,11 +73,9 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
     units = {(section.environment, unit.unit): unit for section in report.environments for unit in section.units}
     for diagnostic in diagnostics:
         unit, message = units.get((diagnostic.environment or "", diagnostic.unit or "")), diagnostic.message
-        if unit is not None and diagnostic.code in (Code.UNIT_FAILED, Code.PLAN_FAILED):
-            head, _, cause = message.partition(": ")
-            message = f"{head}: {pointer}" if (pointer := pointer_to(cause, diagnostics)) else message
-        elif unit is not None and unit.detail and message.endswith(unit.detail):
-            message = message.removesuffix(unit.detail) + detail_text(unit)
+        if unit is not None and isinstance(message, Sentence):
+            parts = (pointer_to(str(part), diagnostics) or reworded(part, unit.changed) for part in message.parts)
+            message = message.separator.join(parts)
         yield replace(diagnostic, message=message)
 
 
@@ -145,7 +124,7 @@ def _by_verb(entries: Sequence[tuple[str, str]]) -> Iterator[str]:
 
 
 def _wait_text(unit: UnitReport, wait: ProducerWait) -> str:
-    own, preview = changes_text(unit.changed) if wait.has_receipt else _NEW, unit.preview
+    own, preview = changes_text(unit.changed) if wait.has_receipt else reworded(NO_RECEIPT), unit.preview
     if preview is not None and preview.unchanged and not preview.assumed:
         return f"expected to stay current after {_names(wait.producers)}"
     if own or (preview is not None and not (preview.assumed or preview.unknown)):

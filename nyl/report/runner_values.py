@@ -8,6 +8,7 @@ from typing import Any, cast
 from msgspec import Struct
 
 from nyl.core.masking import RunnerValues, has_url_password, mask_urls
+from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
 from nyl.engine.model.results import Report
@@ -16,7 +17,7 @@ _IDENTIFIERS = frozenset(
     {"environment", "unit", "kind", "run", "source", "desired", "observed", "tree", "project", "location", "graph"}
     | {"execution_key", "change_digest", "inputs_digest", "own_inputs_digest", "moved_from"}
     | {"resources", "resource_values", "fingerprint_values", "provisional_values"}
-    | {"name", "commit", "policy_changes"}
+    | {"name", "commit", "policy_changes", "inputs"}
 )
 """The fields that `reconcile --plan` or the renderers look up. Resource addresses were masked when planned."""
 
@@ -39,7 +40,12 @@ def without_runner_values(
 def _masked(value: Any, mask: Callable[[str], str], kept: frozenset[str]) -> Any:
     if isinstance(value, str | SpooledText) and not isinstance(value, Enum):
         text = str(value)
-        return value if (masked := mask(text)) == text else masked
+        if (masked := mask(text)) == text:
+            return value
+        if isinstance(value, Sentence):
+            by_part = type(value)(*(_masked(part, mask, kept) for part in value.parts))
+            return by_part if by_part == masked else masked  # a value may span several parts
+        return masked
     if isinstance(value, Struct) or is_dataclass(value):
         names = value.__struct_fields__ if isinstance(value, Struct) else [field.name for field in fields(value)]
         before = {name: getattr(value, name) for name in names if name not in kept}

@@ -8,7 +8,8 @@ from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
-from nyl.engine.rules.ancestry import WAITS_FOR_TIP
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.next_steps import approval_argument
 from nyl.report.facts import counts_text, state_word
 from nyl.report.reasons import has_policy_result, is_denied
 from nyl.report.terminal import colored, one_line, wrapped
@@ -24,6 +25,7 @@ _PLANNED = {
     Action.HELD: "held",
     Action.NONE: "unchanged",
 }
+_SUPERSEDED = "left to a newer commit"
 _STUCK = ("blocked", "held")
 _NAMED_ENVIRONMENTS = 5
 
@@ -54,6 +56,8 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
         headline = "No unit needs to run, but the recorded state needs an update."
     else:
         headline = f"Summary: {counts_text(words)}."
+        if _SUPERSEDED in words:
+            return _summary(headline, "yellow", "Run `git pull`, then plan again.", alert)
         if set(words) <= {"unchanged", *_STUCK}:
             advice = f"Run `nyl status {_selected(sections)}` to see how to continue."
             return _summary(headline, "yellow", advice, alert)
@@ -167,10 +171,14 @@ def _planned(unit: UnitReport) -> str:
         return "may run"
     if is_denied(unit):
         return "denied"
+    if unit.cause is Cause.NEWER_COMMIT:
+        return _SUPERSEDED
     return "to rename" if unit.verdict is Action.NONE and unit.moved_from else _PLANNED[Action(unit.verdict)]
 
 
 def _result(unit: UnitReport) -> str:
+    if unit.cause is Cause.NEWER_COMMIT:
+        return _SUPERSEDED
     if unit.verdict is not Result.CURRENT:
         return unit.verdict.value
     return "renamed" if unit.moved_from else "unchanged"
@@ -182,16 +190,12 @@ def _selected(sections: Sequence[EnvironmentReport]) -> str:
 
 def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterator[str]:
     """Yield --allow-teardown if a teardown needs it. Options that override a safety check are never suggested."""
-    details = (unit.detail for section in sections for unit in section.units if unit.verdict is Action.TEARDOWN)
-    if command == "reconcile" and any("needs --allow-teardown" in detail for detail in details):
+    causes = {unit.cause for section in sections for unit in section.units}
+    if command == "reconcile" and Cause.TEARDOWN_NOT_ALLOWED in causes:
         yield "--allow-teardown"
 
 
 def _approvals(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
     for section in sections:
-        for unit in section.units:
-            tears_down = unit.verdict is Action.TEARDOWN and f"--approve {unit.unit}" in unit.detail
-            waits = unit.verdict is Action.AWAIT_APPROVAL or has_policy_result(unit, "fail", "approval")
-            if (tears_down or waits) and WAITS_FOR_TIP not in unit.reason + unit.detail:
-                address = f"{section.environment}/{unit.unit}" if len(sections) > 1 else unit.unit
-                yield f"--approve {'='.join(filter(None, (address, unit.change_digest)))}"
+        prefix = f"{section.environment}/" if len(sections) > 1 else ""
+        yield from (f"--approve {prefix}{value}" for value in map(approval_argument, section.units) if value)

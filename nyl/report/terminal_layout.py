@@ -3,12 +3,13 @@
 Units without work are only counted, and nothing that a diagnostic says is repeated. `summaries` writes the ending.
 """
 
-import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
+from nyl.core.sentences import Clauses, Sentence, clauses_of
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, EnvironmentReport, Facts, Report, ReportKind, Result, UnitReport, UnitState
+from nyl.engine.model.stops import NO_RECEIPT, Cause
 from nyl.report.facts import commit_text, counts_text, pending_state, person, run_text, state_word, time_text
 from nyl.report.plain_progress import elapsed
 from nyl.report.promotions import promotion_lines
@@ -28,8 +29,6 @@ from nyl.report.text import (
 from nyl.report.tool_output import ToolLines
 
 _INDENT = "  "
-_IMPLIED = re.compile(r"; (?:it needs an approval \(approval: manual\)|teardown \([a-z-]+\))(?=;|$)")
-"""The clauses of a reason that only repeat the heading."""
 _HEADINGS = {
     Action.EXECUTE: ("~", "will run", "yellow"),
     Action.AWAIT_APPROVAL: ("~", "will run once approved", "yellow"),
@@ -131,22 +130,31 @@ def _plan(section: EnvironmentReport, report: Report) -> Iterator[str]:
 
 def _plan_heading(unit: UnitReport, section: EnvironmentReport) -> list[str]:
     sign, verb, color = _HEADINGS[Action(unit.verdict)]
-    reason = _IMPLIED.sub("", _detail(unit, section))
+    reason = _detail(_without_implied(unit), section)
     if unit.wait is not None:
         sign, verb, color = "?", "", "cyan"
     elif is_denied(unit):
         sign, verb, color = "!", "cannot be torn down" if unit.verdict is Action.TEARDOWN else "is denied", "red"
         reason = reworded(unit.reason, unit.changed)
+    elif unit.cause is Cause.NEWER_COMMIT:
+        sign, verb = "!", "is left to a newer commit"
     elif unit.verdict is Action.NONE and unit.moved_from:
         verb, reason = f"will be renamed from `{unit.moved_from}`", _detail(replace(unit, moved_from=None), section)
     elif unit.verdict is Action.EXECUTE and unit.plan_error:
         sign, verb, color = "!", "could not be planned", "red"
         reason = reworded(unit.reason, unit.changed)
-    elif unit.verdict is Action.EXECUTE and unit.reason == "no receipt":
+    elif unit.verdict is Action.EXECUTE and NO_RECEIPT in clauses_of(unit.reason):
         sign, color = "+", "green"
     name = f"{sign} {unit.unit}"
     first, *rest = wrapped(": ".join(filter(None, (f"{name} ({unit.kind}) {verb}".rstrip(), reason))), "", _INDENT)
     return [first.replace(name, colored(name, color, bold=True), 1), *rest]
+
+
+def _without_implied(unit: UnitReport) -> UnitReport:
+    """Drop the clause that only repeats the heading."""
+    if unit.stop is None or unit.stop.cause not in (Cause.APPROVAL, Cause.NEWER_COMMIT):
+        return unit
+    return replace(unit, reason=Clauses(*(clause for clause in clauses_of(unit.reason) if clause != unit.stop.text)))
 
 
 def _plan_body(unit: UnitReport) -> Iterator[str]:
@@ -181,11 +189,15 @@ def _teardown_lines(command: str) -> list[str]:
 def _detail(unit: UnitReport, section: EnvironmentReport, *, with_reason: bool = True) -> str:
     """Return a unit's reason and detail, except for a detail that its diagnostic quotes."""
     messages = (diagnostic.message for diagnostic in section.diagnostics if diagnostic.unit == unit.unit)
-    if unit.wait is None and unit.detail and any(unit.detail in message for message in messages):
+    if unit.wait is None and unit.detail and any(_quotes(message, unit.detail) for message in messages):
         text = reworded(unit.reason, unit.changed) if with_reason else ""
     else:
         text = reason_text(unit) if with_reason else detail_text(unit)
     return "; ".join(filter(None, (unit.moved_from and f"renamed from `{unit.moved_from}`", text)))
+
+
+def _quotes(message: str, detail: str) -> bool:
+    return detail in (message.parts if isinstance(message, Sentence) else (message,))
 
 
 def _results(section: EnvironmentReport, report: Report) -> Iterator[str]:
@@ -193,7 +205,7 @@ def _results(section: EnvironmentReport, report: Report) -> Iterator[str]:
     yield _title(f"{operation_title(report)} of {section.environment}", section, report.facts) + _table(
         units,
         {
-            "FINDING" if report.kind is ReportKind.VERIFY else "RESULT": lambda unit: unit.verdict.value,
+            "FINDING" if report.kind is ReportKind.VERIFY else "RESULT": _result_word,
             "TIME": lambda unit: "" if unit.duration_ms is None else elapsed(unit.duration_ms / 1000),
             "HEALTH": lambda unit: unit.health,
             "ATTESTATIONS": lambda unit: attestations_text(unit.attestations),
@@ -203,6 +215,10 @@ def _results(section: EnvironmentReport, report: Report) -> Iterator[str]:
     yield _attestations(section)
     yield from _pending_changes(units)
     yield from map(policies_text, units)
+
+
+def _result_word(unit: UnitReport) -> str:
+    return "superseded" if unit.cause is Cause.NEWER_COMMIT else unit.verdict.value
 
 
 def _pending_changes(units: Iterable[UnitReport]) -> Iterator[str]:

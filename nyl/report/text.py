@@ -23,7 +23,6 @@ from nyl.engine.model.results import (
     UnitReport,
     UnitState,
 )
-from nyl.engine.rules.ancestry import WAITS_FOR_TIP
 from nyl.report.reasons import detail_text, is_denied, pointer_to, policy_changes_text, policy_sentences, reason_text
 from nyl.report.tables import table
 from nyl.report.terminal import colored, inert_lines, one_line, wrapped
@@ -318,12 +317,9 @@ def _change_text(unit: UnitReport, address: str) -> str:
         if unit.verdict is not Action.TEARDOWN or not unit.teardown_command:
             return ""
         return "\n".join([f"The teardown of {unit.unit} runs:", *_indented(unit.teardown_command), ""])
-    digest = unit.change_digest
-    approving = (
-        [f"  digest: {digest}  approve with --approve {address}={digest}"]
-        if digest and WAITS_FOR_TIP not in unit.detail and not is_denied(unit)
-        else []
-    )
+    approving = []
+    if digest := unit.approvable_digest:
+        approving = [f"  digest: {digest}  approve with --approve {address}={digest}"]
     what = f"the teardown of {unit.unit}" if unit.verdict in _TEARDOWNS else unit.unit
     return "\n".join([f"Planned changes for {what}:", *_indented(str(unit.changes)), *approving, ""])
 

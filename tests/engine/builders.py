@@ -16,9 +16,9 @@ from nyl.engine.prepare.checkouts import RecordedUnit, SlotLayout, UnitCheckouts
 from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit, ReferenceScope, Renderings, check_units
-from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.takeover import take_over
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.agenda import AnyOutcome, RunFacts
@@ -394,7 +394,7 @@ class Estate:
         resolver = self.resolver(ledger)
         if reviewed is not None:
             found = resolver.resolutions.items()
-            resolver.approve({name: Authorization(each.key, reviewed) for name, each in found if each.key})
+            resolver.approve({name: Consent(each.key, reviewed) for name, each in found if each.key})
         options = {"concurrency": 2, "grace": timedelta(minutes=5), **options}
         options |= {"clock": StillClock(), "listener": self._hear, "cancellation": cancellation or CancellationToken()}
         rendering = Rendering({name: each.rendered for name, each in self.units.items()})

@@ -32,6 +32,8 @@ from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.remotes import own_remote
 from nyl.engine.prepare.states import States, environment_named
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.permissions import guarded
+from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.git.history import deepening
 from nyl.git.repository import Repository
 from nyl.github.actions import workflow_command
@@ -40,7 +42,7 @@ from nyl.github.comment_targets import CommentTarget, checked_repository
 from nyl.github.comments import commit_pull_requests, own_comments
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.github.reviews import is_reviewed, review_history
-from nyl.report.markdown.plan_record import Replacements, ShownUnit, guarded, read_shown, replacement_targets
+from nyl.report.markdown.plan_record import Replacements, read_shown, replacement_targets
 from nyl.report.markdown.workflow_approvals import approval_digest
 from nyl.report.terminal import one_line
 from nyl.state.model.commit_message import SOURCE_COMMIT

@@ -9,9 +9,11 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.process.cancellation import Job
+from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
 from nyl.engine.model.results import Action, UnitReport
+from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.checkouts import RecordedUnit, RecordedUnits, UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.units import CheckedUnit
@@ -19,7 +21,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
-from nyl.engine.rules.reviewed_plan import destruction_reason
+from nyl.engine.rules.permissions import Permission, check_change
 from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.agenda import RunFacts, desired_document
 from nyl.engine.run.resolver import Resolution
@@ -77,24 +79,23 @@ class DriverPlans(Struct, frozen=True):
     policies: "Mapping[str, tuple[PolicyResult, ...]]" = {}
     teardowns: Collection[str] = ()
 
-    def shown(self, unit: UnitReport) -> UnitReport:
-        """Add the planned change, or the planning error, to a unit's report."""
+    def shown(self, unit: UnitReport, permission: Permission | None = None) -> UnitReport:
+        """Add the planned change and what stops it, or the planning error, to a unit's report."""
         outcome = self.outcomes.get(unit.unit)
         if outcome is None:
             return unit
         if isinstance(outcome, Failed):
-            detail = "; ".join(part for part in (unit.detail, _unplanned(outcome)) if part)
+            detail = Clauses(unit.detail, _unplanned(outcome))
             return replace(unit, detail=detail, plan_error=outcome.full_message)
         planned = load_plan(outcome)
-        conditional = unit.verdict is Action.EXECUTE and unit.approval is not None and unit.approval.destructive_only
-        if conditional and (why := destruction_reason(planned)):
-            unit = replace(unit, verdict=Action.AWAIT_APPROVAL, reason=f"{unit.reason}; {why}")
-        if results := self.policies.get(unit.unit):
-            from nyl.engine.rules.policies import with_planned_results
-
-            unit = with_planned_results(unit, results)
+        results = self.policies.get(unit.unit, ())
+        if self.is_denied(unit.unit):
+            unit = replace(unit, stop=Stop(Cause.POLICY_DENIED))
+        elif stop := check_change(planned, permission or Permission(), results):
+            unit = _stopped(unit, stop)
         return replace(
             unit,
+            policies=results,
             changes=outcome.text,
             change_digest=planned.digest,
             destructions=planned.destructions,
@@ -284,6 +285,20 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project)
 
 
+def _stopped(unit: UnitReport, stop: Stop) -> UnitReport:
+    """Add the stop that a unit's plan would meet. An earlier stop comes first, unless no approval lifts this one."""
+    earlier = unit.stop
+    if unit.verdict is Action.EXECUTE:
+        unit = replace(unit, verdict=Action.AWAIT_APPROVAL)
+    if stop.cause is Cause.POLICY_WAIVER:
+        unit = replace(unit, detail=Clauses(unit.detail, stop.text))
+    else:
+        unit = replace(unit, reason=Clauses(unit.reason, stop.text))
+    if earlier is not None and stop.lifted_by is not None:
+        stop = replace(earlier, lifted_by=earlier.lifted_by and replace(earlier.lifted_by, approval=True))
+    return replace(unit, stop=stop)
+
+
 def _claim_request(document: DesiredUnit, ledger: Ledger, commit: str) -> Callable[["UnitExecutor"], object]:
     return lambda executor: executor.claims.request(document, Work.EXECUTION, ledger, commit)
 
@@ -339,7 +354,7 @@ def _failure(environment: str, unit: str, failed: Failed) -> Diagnostic:
     if failed.category is FailureCategory.CREDENTIALS:
         return Diagnostic(
             Code.PLAN_FAILED,
-            f"unit {unit} cannot be planned here: {failed.message}",
+            Sentence(f"unit {unit} cannot be planned here: ", failed.message),
             f"{step}, then run `nyl plan -e {environment}` again",
             Severity.WARNING,
             environment,
@@ -347,7 +362,7 @@ def _failure(environment: str, unit: str, failed: Failed) -> Diagnostic:
         )
     return Diagnostic(
         Code.PLAN_FAILED,
-        f"unit {unit} could not be planned: {failed.message}",
+        Sentence(f"unit {unit} could not be planned: ", failed.message),
         f"{step}, then run `nyl plan -e {environment}` again; no unit was executed",
         Severity.ERROR,
         environment,

@@ -10,6 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.commands.driver_plans import (
@@ -29,6 +30,7 @@ from nyl.engine.model.requests import (
     units_by_environment,
 )
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.model.stops import Awaited, Cause
 from nyl.engine.prepare.checkouts import RecordedUnits
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
@@ -39,6 +41,8 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.next_steps import with_source_options
+from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
 from nyl.engine.run.agenda import RunFacts, RunOutcome
@@ -51,7 +55,7 @@ from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.engine.run.teardown_reports import planned_deletions, planned_rest
 from nyl.engine.run.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
 from nyl.engine.run.teardowns import lifecycle_work
-from nyl.engine.run.unit_reports import plan_verdict
+from nyl.engine.run.unit_reports import condition_warnings, plan_verdict
 from nyl.project.resources import Enforcement, Environment
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import stored_location
@@ -134,7 +138,8 @@ class _Planner(Struct):
             start = start_survey(self.invocation, prepared, snapshot, slots, planning=True)
             if len(self.invocation.order) > 1:
                 yield from start.own.inputs.evaluate_in_job(prepared.units.values(), self.invocation.workers)
-            survey = finish_survey(self.invocation, start, self.preceding, only)
+            reapplied = only if only is not None and self.request.reapply else frozenset[str]()
+            survey = finish_survey(self.invocation, start, self.preceding, only, reapplied)
         if self.explained is not None:
             check_unit_names(name, self.explained[name], prepared.units.keys() | survey.snapshot.desired.keys())
         if survey.snapshot.environment_record is not None:
@@ -168,7 +173,7 @@ class _Planner(Struct):
         diagnostics = (
             *prepared.notices,
             *survey.warnings,
-            *_left_to_tip(survey, units),
+            *_stop_warnings(survey, units),
             *self._leaving_diagnostics(name, survey, only),
             *survey.errors(only),
             *plan_diagnostics,
@@ -200,7 +205,8 @@ class _Planner(Struct):
         leaving = plannable_teardowns(recorded, survey.deletions, units, preview=self.request.preview)
         wanted = {**plannable_executions(survey, units), **leaving}
         plans = yield from collect_driver_plans(self.invocation, recorded, wanted)
-        previews = Previews(self.invocation, survey, self.forecasts, {row.unit: plans.shown(row) for row in units})
+        rows = {row.unit: plans.shown(row, _permission(survey, row)) for row in units}
+        previews = Previews(self.invocation, survey, self.forecasts, rows)
         previews.mark(plans)
         if self.request.preview:
             yield from previews.collect(recorded)
@@ -230,13 +236,13 @@ class _Planner(Struct):
 
 
 def _obstacles(name: str, survey: Survey) -> dict[str, str]:
-    obstacles = {}
+    obstacles: dict[str, str] = {}
     for unit, resolution in survey.resolutions.items():
-        reason = f": {resolution.decision.reason}" if resolution.decision.reason else ""
+        reason = resolution.decision.reason
         if resolution.status is DecisionStatus.READY:
-            obstacles[unit] = f"{name}/{unit} would change{reason}"
+            obstacles[unit] = Clauses(Awaited(f"{name}/{unit}", f"would change: {reason}"))
         elif not resolution.decision.readable:
-            obstacles[unit] = f"{name}/{unit} is {resolution.status.value}{reason}"
+            obstacles[unit] = Sentence(f"{name}/{unit} is {resolution.status.value}", reason and ": ", reason)
     return obstacles
 
 
@@ -266,10 +272,22 @@ def _with_inputs(own: OwnInputs, row: UnitReport) -> UnitReport:
     return replace(row, inputs_digest=digest(own.promotions.spec(unit)), own_inputs_digest=files)
 
 
-def _left_to_tip(survey: Survey, units: tuple[UnitReport, ...]) -> Iterator[Diagnostic]:
-    for row in units:
-        if row.destructions and (refusal := survey.destruction_refusals.get(row.unit)):
-            yield tip_warning(survey.prepared.name, f"unit {row.unit} would destroy resources, so {refusal}", row.unit)
+def _permission(survey: Survey, row: UnitReport) -> Permission | None:
+    return survey.resolutions[row.unit].decision.limit if row.verdict in _RUNS else None
+
+
+def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagnostic, ...]:
+    """Give the next step for each unit that an approval of this plan would not start."""
+    name, source = survey.prepared.name, survey.prepared.source
+    superseded = [
+        tip_warning(name, Sentence(f"unit {row.unit} will not run: ", row.stop.text), row.unit)
+        for row in units
+        if row.stop and row.stop.cause is Cause.NEWER_COMMIT
+    ]
+    stuck = [row for row in units if row.verdict is Action.BLOCKED]
+    restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
+    warnings = condition_warnings(name, stuck, restored)
+    return (*superseded, *with_source_options(warnings, name, source.override, worktree=bool(source.worktree)))
 
 
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:
@@ -305,8 +323,12 @@ def _removed_environment_warnings(states: States, deployed: Iterable[str]) -> It
                 Code.ENVIRONMENT_UNKNOWN,
                 f"Environment {name} is no longer declared, but its state still records units: {enumerated(units)}. "
                 "They will be neither updated nor torn down.",
-                f"restore the Environment and run `nyl teardown -e {name} --all` before you remove it; "
-                f"if you renamed it, run `nyl state move -e <new name> --from-environment {name}`",
+                Sentence(
+                    "restore the Environment and run ",
+                    command("teardown", name, all=True),
+                    " before you remove it; if you renamed it, run ",
+                    command("state move", "<new name>", from_environment=name),
+                ),
                 Severity.WARNING,
                 name,
             )
@@ -345,9 +367,8 @@ def _preview(invocation: Invocation, environment: Environment, named: frozenset[
     deletions = lifecycle.deletions(ledger, RunOutcome())
     units = tuple(row for unit, row in planned_deletions(deletions, {}).items() if named is None or unit in named)
     in_turn = queued_deletions(deletions.record.decisions)
-    options = "--all" if named is None else " ".join(f"--unit {unit}" for unit in sorted(named))
-    command = f"nyl teardown -e {name} {options}"
-    waits = tuple(warning for warning in waiting_warnings(name, deletions, command) if warning.unit not in in_turn)
+    request = command("teardown", name, all=named is None, unit=sorted(named or ()))
+    waits = tuple(warning for warning in waiting_warnings(name, deletions, request) if warning.unit not in in_turn)
     recorded = RecordedUnits(workspace, name, store.access.repository)
     plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
     units = tuple(plans.shown(row) for row in units)

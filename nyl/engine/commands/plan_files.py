@@ -11,11 +11,8 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.results import Action
-from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, Sha256Digest, ShownChanges
-from nyl.units.outcomes import (
-    ResourceChange,
-)
+from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
 _Decoded = TypeVar("_Decoded")
 _FIRST_LINES = b'{\n  "apiVersion"'
@@ -35,14 +32,8 @@ class _Document(Struct, frozen=True, rename="camel"):
     environments: Mapping[str, _Section]
 
 
-class _ShownUnit(Struct, frozen=True, rename="camel"):
-    action: str = ""
-    resources: tuple[ResourceChange, ...] = ()
-    change_digest: Sha256Digest | None = None
-
-
 class _ShownSection(Struct, frozen=True):
-    units: Mapping[str, _ShownUnit] = {}
+    units: Mapping[str, ShownUnit] = {}
 
 
 class _ShownDocument(Struct, frozen=True):
@@ -81,20 +72,15 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
     return bytes(content), f"sha256:{digest.hexdigest()}"
 
 
-def read_shown_files(files: Iterable[Path]) -> dict[str, dict[str, ShownChanges]]:
+def read_shown_files(files: Iterable[Path]) -> dict[str, dict[str, list[Consent]]]:
     """Return the changes in several plans, by environment and unit. Raises NYL-USAGE."""
-    shown: dict[str, dict[str, ShownChanges]] = {}
+    shown: dict[str, dict[str, list[Consent]]] = {}
     for file in files:
         document, _ = _decode(file, _ShownDocument, "pass the output of `nyl plan --preview -o json` to --shown")
         for environment, section in document.environments.items():
             units = shown.setdefault(environment, {})
             for name, unit in section.units.items():
-                before = units.get(name, ShownChanges())
-                units[name] = ShownChanges(
-                    before.resources.union(unit.resources),
-                    before.digests.union(filter(None, [unit.change_digest])),
-                    before.teardown or unit.action == Action.TEARDOWN,
-                )
+                units.setdefault(name, []).append(unit.consent)
     return shown
 
 

@@ -12,6 +12,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path
 from nyl.core.process.cancellation import Job
+from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.engine.commands.driver_plans import (
     DriverPlans,
@@ -115,7 +116,7 @@ class Previews(Struct):
                 if self._may_run(unit, resolution) and (kept := self._recorded(name)):
                     self.forecasts[self._address(name)] = Forecast(kept, kept.receipt.execution_key, runs=False)
                     if name in self.rows:
-                        self._update(name, verdict=Action.NONE, reason=kept_reason(resolution.kept_commit))
+                        self._update(name, verdict=Action.NONE, reason=kept_reason(resolution.kept_commit), stop=None)
             elif self._may_run(unit, resolution):
                 self.forecasts[self._address(name)] = Forecast(self._recorded(name), assumed=True)
                 if name in self.rows:
@@ -296,7 +297,7 @@ class Previews(Struct):
         from nyl.units.remedies import remedy
 
         self._update(name, plan_error=failed.full_message)
-        message = f"unit {name} could not be previewed: {failed.message}"
+        message = Sentence(f"unit {name} could not be previewed: ", failed.message)
         fix = f"{remedy(failed.message, failed.category)}, or reconcile the unit's producers and plan again"
         self.warnings.append(
             Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, self.survey.prepared.name, name)

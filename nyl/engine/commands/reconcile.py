@@ -12,6 +12,7 @@ from itertools import zip_longest
 from msgspec import Struct, field
 
 from nyl.core.diagnostics import NylError, Severity
+from nyl.core.sentences import Sentence
 from nyl.engine.commands.deferred_teardowns import approvals_in_scope, finish_teardowns, first_pass
 from nyl.engine.commands.plan_files import read_plan_file, read_shown_files
 from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
@@ -23,9 +24,10 @@ from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.promotions import Promotions, confirm_promotion, unapplied_records
 from nyl.engine.prepare.validation import has_claims
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.approvals import Approvals, Approver, ApproverLookup, approvals_by_environment
+from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.decision import RunRules
-from nyl.engine.rules.reviewed_plan import ReviewedPlan, ShownChanges
+from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.teardown import Permissions, TeardownStatus
 from nyl.engine.run.agenda import Agenda, RunFacts, RunOutcome
 from nyl.engine.run.approvals import (
@@ -40,7 +42,7 @@ from nyl.engine.run.executions import Executions, Inspections, alternate_agendas
 from nyl.engine.run.executor import UnitExecutor, open_executor
 from nyl.engine.run.producers import UpstreamOutcome
 from nyl.engine.run.resolver import Resolver
-from nyl.engine.run.reviews import OwnInputs, Reviews, check_tip, own_inputs
+from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
 from nyl.engine.run.run import Run, cancelled_before_start_error
 from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.survey import resolve_environment
@@ -73,7 +75,8 @@ def reconcile(
     plans = read_plan_file(request.plan, project_digest(workspace), invocation.order) if request.plan else {}
     shown = read_shown_files(request.shown) if request.shown else None
     choice = request.approval
-    approvals = approvals_by_environment(choice.units, invocation.order, everything=choice.everything)
+    copied = workspace.environ.get(COPIED_DIGESTS, "")
+    approvals = approvals_by_environment(choice.units, invocation.order, everything=choice.everything, copied=copied)
     for name, approved in approvals.items():
         check_named(name, approved, named[name] if named is not None else None)
     approvers = find_approvers(workspace, identity, choice, approvals, lookup)
@@ -100,7 +103,7 @@ class ReconcileRun(Run):
         approver: Approver | None,
         plan: ReviewedPlan | None = None,
         handover: Handover | None = None,
-        shown: Mapping[str, ShownChanges] | None = None,
+        shown: Mapping[str, list[Consent]] | None = None,
     ) -> None:
         workspace, store, source = invocation.workspace, invocation.states.store(prepared.environment), prepared.source
         identity = commit_identity(workspace, invocation.author)
@@ -245,17 +248,7 @@ class ReconcileRun(Run):
         executes = frozenset[str]() if self._request.deletions.only else self._only
         tip = check_tip(self._invocation, own, resolver, lifecycle, executor.slots, executes)
         self._warnings += tip.warnings if tip else ()
-        if tip or self._plan or self._shown is not None:
-            reviews = Reviews(
-                own,
-                lifecycle.kinds,
-                lifecycle.permissions.plan,
-                self._shown,
-                tip,
-                lambda name: resolver.ledger.observed_of(name),
-            )
-            resolver.review_with(reviews.execution)
-            lifecycle.review = reviews.deletion
+        limit_work(own, resolver, lifecycle, tip, self._shown)
 
     def _bind_approvals(self, resolver: Resolver, lifecycle: LifecycleWork) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""
@@ -341,7 +334,7 @@ class _Reconciler(Struct, dict=True):
     approvals: Mapping[str, Approvals]
     approvers: Mapping[str, Approver]
     plans: Mapping[str, ReviewedPlan]
-    shown: Mapping[str, Mapping[str, ShownChanges]] | None
+    shown: Mapping[str, Mapping[str, list[Consent]]] | None
     preceding: dict[str, UpstreamOutcome] = {}
     completed: dict[str, EnvironmentReport] = {}
     """The sections of the runs that recorded their results."""
@@ -388,7 +381,7 @@ class _Reconciler(Struct, dict=True):
     def _record_results(self, name: str, run: ReconcileRun) -> None:
         self.preceding[name] = UpstreamOutcome(
             {
-                row.unit: f"{name}/{row.unit} is {row.verdict}" + (f": {row.detail}" if row.detail else "")
+                row.unit: Sentence(f"{name}/{row.unit} is {row.verdict}", row.detail and ": ", row.detail)
                 for row in run.verdicts
                 if row.verdict not in _PROVIDED and row.unit not in run.readable
             }

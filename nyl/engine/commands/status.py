@@ -32,11 +32,12 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import ReadState
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attestations import environment_attestation_reports
+from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.run.dead_runs import importable_runs
 from nyl.engine.run.leaving import leaving_warning
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.engine.run.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
-from nyl.engine.run.unit_reports import condition_warnings, failed_attestations, status_verdict
+from nyl.engine.run.unit_reports import condition_warnings, status_verdict
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT

@@ -1,5 +1,6 @@
 """`nyl teardown`: tear down recorded units on request, without rendering the project."""
 
+import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from functools import cached_property
@@ -10,6 +11,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
+from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.requests import TeardownRequest, no_such_unit
@@ -19,7 +21,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.sources import watch_sources
 from nyl.engine.prepare.states import environment_named
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.approvals import Approvals, Approver, ApproverLookup, approvals_by_environment
+from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
 from nyl.engine.rules.ledger import Ledger, consumed_refs
 from nyl.engine.rules.lifecycle import Kind
@@ -81,7 +83,8 @@ def tear_down_environment(
     identity = commit_identity(workspace, request.author)
     environment = environment_named(workspace, request.environment)
     choice = request.approval
-    approvals = approvals_by_environment(choice.units, [environment.name], everything=choice.everything)
+    copied = workspace.environ.get(COPIED_DIGESTS, "")
+    approvals = approvals_by_environment(choice.units, [environment.name], everything=choice.everything, copied=copied)
     if not request.everything:
         check_named(environment.name, approvals[environment.name], request.units)
     approvers = find_approvers(workspace, identity, choice, approvals, lookup)
@@ -103,6 +106,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     requested: TeardownRequested
     details: Mapping[str, object] = {}
     """Additional summary fields, such as sourceOverride."""
+    repeated: CommandLine | None = None
+    """The command that continues the teardown, if it has options that a reconcile would not remember."""
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
@@ -152,7 +157,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
             diagnostics=(
                 *takeover.warnings,
                 *(moved_warning(self.ledger, name) for name in self.ledger.look_alikes),
-                *deletion_warnings(environment, self.deletions),
+                *deletion_warnings(environment, self.deletions, self.repeated),
                 *condition_warnings(environment, (row for row in self.units if row.unit not in pending)),
                 *extra,
             ),
@@ -269,6 +274,7 @@ class TeardownRun(Run):
             named=self._units,
             requested=self._intent.requested,
             details=details,
+            repeated=_repeated(self._request),
         )
 
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:
@@ -321,6 +327,20 @@ class TeardownRun(Run):
         }
 
 
+def _repeated(request: TeardownRequest) -> CommandLine | None:
+    if not (request.source or request.allow_dependents or request.allow_incomplete):
+        return None
+    return command(
+        "teardown",
+        request.environment,
+        unit=request.units,
+        all=request.everything,
+        source=request.source and shlex.quote(request.source),
+        allow_dependents=request.allow_dependents,
+        allow_incomplete=request.allow_incomplete,
+    )
+
+
 def _accept_held(unit: UnitReport) -> UnitReport:
     """Treat a held unit as successful, because recording the request is all that a teardown can do."""
     return replace(unit, exit=Exit.OK) if unit.verdict is Result.HELD else unit
@@ -330,8 +350,12 @@ def _unsupported(environment: str, unit: str, kind: str) -> NylError:
     return NylError(
         Code.TEARDOWN_UNSUPPORTED,
         f"Unit {unit} of {environment}, {with_article(kind)}, cannot be torn down.",
-        "if its kind supports teardown, configure that and reconcile first; otherwise remove its declaration to "
-        f"release it, or run `nyl state forget -e {environment} --unit {unit}` after it leaves the ownership set",
+        Sentence(
+            "if its kind supports teardown, configure that and reconcile first; otherwise remove its declaration to "
+            "release it, or run ",
+            command("state forget", environment, unit=unit),
+            " after it leaves the ownership set",
+        ),
         environment=environment,
         unit=unit,
     )

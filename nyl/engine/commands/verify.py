@@ -34,11 +34,11 @@ from nyl.engine.prepare.states import runner_name, stored_artifact
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
+from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
 from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers
-from nyl.engine.run.unit_reports import failed_attestations
 from nyl.project.resources import DriftRepair
 from nyl.state.leasing.session import Session
 from nyl.state.model.attestations import declared_names
@@ -261,7 +261,8 @@ class _Verification:
         document = recorded.document
         safe = recovery_policy(recorded.unit, document.resolved_spec) is RecoveryPolicy.CONVERGE
         policy = effective_policy(recorded.unit.rendered.approval, observed)
-        return DriftedUnit(self._name, document, detail, safe, self._repair, policy, repair_of(observed) is not None)
+        is_repaired, has_plan = repair_of(observed) is not None, recorded.unit.reports_digest
+        return DriftedUnit(self._name, document, detail, safe, self._repair, policy, is_repaired, has_plan)
 
 
 def _cancelled(environment: str) -> NylError:

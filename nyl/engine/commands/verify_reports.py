@@ -11,13 +11,15 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.results import Finding, UnitReport
-from nyl.engine.rules.approvals import approve_option
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
-from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, reapply_options
+from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of
+from nyl.engine.rules.next_steps import execution_step
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.attestations import Attestations, Subject, declared_names
@@ -83,6 +85,7 @@ class DriftedUnit(Struct, frozen=True):
     """The effective approval policy."""
     repaired: bool = False
     """Whether `nyl exec` changed it. If so, it runs once approved, regardless of `repair`."""
+    has_plan: bool = False
 
     @property
     def needs_approval(self) -> bool:
@@ -284,12 +287,13 @@ def _next_action(drifted: DriftedUnit) -> str:
 
 def _drift_fix(drifted: DriftedUnit) -> str:
     environment, unit = drifted.environment, drifted.document.unit.name
-    approve = f" {approve_option(unit, drifted.policy)}" if drifted.needs_approval else ""
     if drifted.document.lifecycle is LifecycleState.HELD:
-        return f"run `nyl resume -e {environment} --unit {unit}` to allow the repair"
-    if drifted.repair is DriftRepair.MANUAL and not drifted.repaired:
-        return (
-            f"revert the change manually, or force a rerun with `nyl reconcile -e {environment} "
-            f"{reapply_options(unit, unsafe=drifted.needs_approval, policy=drifted.policy)}`"
-        )
-    return f"revert the change manually, or run `nyl reconcile -e {environment}{approve}`"
+        return Sentence("run ", command("resume", environment, unit=unit), " to allow the repair")
+    grant = Grant(
+        approval=drifted.needs_approval,
+        reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
+        has_plan=drifted.has_plan,
+        inputs=drifted.document.execution_key,
+    )
+    step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=grant))
+    return Sentence("revert the change manually, or ", step)

@@ -122,6 +122,8 @@ class PlanRequest(Struct, frozen=True):
     """Also plan blocked units and new environments, and warn about removed environments."""
     base_branch: str | None = None
     """The branch that a pull request targets, whose policies also run."""
+    reapply: bool = False
+    """Plan the `units` even if they are current."""
 
 
 class ReconcileRequest(Struct, frozen=True):

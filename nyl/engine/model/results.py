@@ -9,8 +9,10 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
+from nyl.core.sentences import Phrase
 from nyl.core.system import SpooledText
 from nyl.engine.model.references import UnitGraph
+from nyl.engine.model.stops import Cause, ProducerWait, Stop
 from nyl.project.units import ApprovalPolicy
 from nyl.units.outcomes import ResourceChange, ResourceValues
 
@@ -105,6 +107,16 @@ class LeavingReason(StrEnum):
     DESELECTED = "deselected"
     DISABLED = "disabled"
 
+    @property
+    def phrase(self) -> Phrase:
+        """The clause that says why the unit is deleted."""
+        wording = {
+            LeavingReason.REMOVED: "its declaration was removed",
+            LeavingReason.DESELECTED: "the environment no longer selects it",
+            LeavingReason.DISABLED: "it was disabled",
+        }
+        return Phrase(f"left the ownership set ({self})", wording[self])
+
 
 class LeavingEffect(StrEnum):
     """The effect of a leaving unit's deletion policy."""
@@ -179,17 +191,6 @@ class Explanation(Struct, frozen=True):
     """Other differences, such as the fingerprint or behavior version."""
     values: tuple[ValueChange, ...] = ()
     """The old and new value for each entry of `fields`, in the same order."""
-
-
-class ProducerWait(Struct, frozen=True):
-    """The producers that a blocked unit waits for, if the next reconcile runs them all."""
-
-    producers: tuple[str, ...]
-    reads: tuple[str, ...] = ()
-    """The producers whose outputs or artifacts the unit refers to."""
-    reruns_with: tuple[str, ...] = ()
-    """The producers that are `dependsOn` entries with `rerun: true`."""
-    has_receipt: bool = True
 
 
 class PromotionSummary(Struct, frozen=True):
@@ -326,10 +327,6 @@ class UnitReport(Struct, frozen=True):
     """The planned change's digest, for `--approve unit=digest`."""
     changes: str | SpooledText | None = None
     """The masked plan text, to be read with `str()`; None if the kind cannot plan."""
-    unsafe: bool = False
-    """Whether a rerun requires approval. Used only for warnings."""
-    forced: bool = False
-    """Whether the unit runs only because of --reapply. Used only for warnings."""
     location: Location | None = None
     """The unit's declaration. Used only for warnings."""
     approval: ApprovalPolicy | None = None
@@ -370,6 +367,23 @@ class UnitReport(Struct, frozen=True):
     """plan: whether the pull request's base branch has the same work. Used only for text."""
     policies: "tuple[PolicyResult, ...]" = ()
     """The checks of the plan that this operation made, in name order."""
+    stop: Stop | None = None
+    """Why the unit does not proceed, if it has work left."""
+
+    @property
+    def cause(self) -> Cause | None:
+        """The cause of the unit's stop, if any."""
+        return self.stop.cause if self.stop else None
+
+    @property
+    def shown_digest(self) -> str | None:
+        """The digest of the plan that the report shows, if it shows one."""
+        return None if self.changes is None else self.change_digest
+
+    @property
+    def approvable_digest(self) -> str | None:
+        """The digest of the unit's plan, unless approving it would not start the unit."""
+        return self.change_digest if self.stop is None or self.stop.needs_consent else None
 
 
 class EnvironmentReport(Struct, frozen=True):

@@ -14,11 +14,10 @@ from nyl.core.canonical import canonical_json
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path, join
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.rules.lifecycle import Kind
-
-WAITS_FOR_TIP = "waits for the run of the newer commit"
-"""Part of every reason for which a unit is left to the tip's run."""
+from nyl.engine.rules.next_steps import newer_commit_step
 
 _ABSENT = object()
 
@@ -181,17 +180,19 @@ def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion)
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
     """Build the error for a run whose work the tip undoes."""
+    on_purpose = f"; to deploy the older commit on purpose, add `--source {source}`"
     return NylError(
         Code.SOURCE_SUPERSEDED,
         f"Source commit {source} is superseded in {environment}: the newer commit {tip} {enumerated(undone)}.",
-        f"{_run_tip(environment)}; to deploy the older commit on purpose, add `--source {source}`",
+        Sentence(newer_commit_step(environment), Phrase(on_purpose, in_workflow="")),
         environment=environment,
     )
 
 
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
     """Build the warning for destructive work that is left to the tip's run."""
-    return Diagnostic(Code.SOURCE_SUPERSEDED, message, _run_tip(environment), Severity.WARNING, environment, unit)
+    fix = newer_commit_step(environment)
+    return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, Severity.WARNING, environment, unit)
 
 
 def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:
@@ -200,8 +201,10 @@ def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Dia
         Code.TEARDOWN_SKIPPED,
         f"unit {unit} of {environment} is retained instead of torn down: it was deployed from commit {recorded[:12]}, "
         f"and source commit {source[:12]} lacks it but did not remove it",
-        f"to use the unit again, deploy a commit that declares it; to delete its resources, run "
-        f"`nyl teardown -e {environment} --unit {unit}`",
+        Sentence(
+            "to use the unit again, deploy a commit that declares it; to delete its resources, run ",
+            command("teardown", environment, unit=unit),
+        ),
         Severity.WARNING,
         environment,
         unit,
@@ -233,7 +236,3 @@ def _is_same(value: object, other: object) -> bool:
     if value is _ABSENT or other is _ABSENT:
         return value is other
     return canonical_json(value) == canonical_json(other)  # as in execution keys, 1 equals 1.0 but not true
-
-
-def _run_tip(environment: str) -> str:
-    return f"run `git pull`, then `nyl reconcile -e {environment}` (in CI, run the newest commit's job)"

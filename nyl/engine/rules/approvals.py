@@ -17,20 +17,17 @@ from msgspec import Struct, field
 from nyl.core.canonical import is_digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Clauses
 from nyl.engine.model.requests import unit_option
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.rules.permissions import Consent, plan_differs
 from nyl.git.config import Identity
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import Data
 
-
-class Authorization(Struct, frozen=True):
-    """The scope of an approval. `uid` is the incarnation to tear down, or None for an execution."""
-
-    key: str
-    """The unit's execution key at the start of the run."""
-    digest: str | None = None
-    """The digest of the reviewed change, if one was given."""
-    uid: str | None = None
+COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
+"""The variable that lists the units, as `ENV/UNIT`, whose approved digest CI copied from a plan."""
+MANUAL_APPROVAL = Stop(Cause.APPROVAL, "it needs an approval (approval: manual)", Grant(approval=True))
 
 
 class ApprovalSubject(Struct, frozen=True):
@@ -51,6 +48,8 @@ class Approvals(Struct, frozen=True):
     digests: Mapping[str, str | None] = {}
     """Unit -> the reviewed change's digest, if one was given."""
     everything: bool = False
+    copied: frozenset[str] = frozenset()
+    """The units whose digest CI copied from a plan, so that no person has approved it."""
 
     @property
     def any(self) -> bool:
@@ -147,41 +146,37 @@ class ApproverSources(Struct, frozen=True):
         return Approver((), self.ci_run, ApproverIdentity.UNVERIFIED)
 
 
-def approval_covers(subject: ApprovalSubject, approval: Authorization | None) -> bool:
+def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
     """Return whether the approval covers the subject."""
-    return approval is not None and not missing_approval_reason(subject, approval, "it needs an approval")
+    return missing_approval(subject, approval, MANUAL_APPROVAL) is None
 
 
-def missing_approval_reason(subject: ApprovalSubject, approval: Authorization | None, need: str) -> str:
-    """Return why the subject awaits approval, or "" if it may proceed.
+def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
+    """Return why the subject awaits approval, or None if it may proceed.
 
-    `need` is the reason that approval is required, or "". An approval with a digest is enforced even if none is
-    required.
+    `need` is the reason that approval is required, if any. An approval with a digest is enforced even without one.
     """
     if subject.replanned is not None:
-        return digest_mismatch_reason(subject.replanned)
+        return plan_differs(subject.replanned)
     if approval is None:
         return need
-    requirement = need or ("the approval is limited to one change" if approval.digest is not None else "")
-    if not requirement:
-        return ""
+    if need is None and approval.digest is None:
+        return None
     if (approval.key, approval.uid) != (subject.key, subject.uid):
-        return f"{requirement}; its execution key changed during the run, so the approval no longer applies"
+        requirement = need.text if need else "the approval is limited to one change"
+        changed = "its execution key changed during the run, so the approval no longer applies"
+        return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
     if approval.digest is None and subject.repaired:
         return need
     if approval.digest is None and subject.policy is not None and subject.policy.require_digest:
-        return "its approval must include the digest of a reviewed change (requireDigest: true)"
-    return ""
+        text = "its approval must include the digest of a reviewed change (requireDigest: true)"
+        return approval_stop(Cause.DIGEST_REQUIRED, text)
+    return None
 
 
-def digest_mismatch_reason(digest: str) -> str:
-    """Describe a mismatch between the planned and the approved change."""
-    return f"the planned change differs from the approved one; the new digest is {digest}"
-
-
-def manual_approval_reason(policy: ApprovalPolicy | None) -> str:
-    """Return why the policy requires approval, or "" if there is no policy."""
-    return "it needs an approval (approval: manual)" if policy is not None else ""
+def approval_stop(cause: Cause, text: str) -> Stop:
+    """Return a stop that --approve lifts."""
+    return Stop(cause, text, Grant(approval=True))
 
 
 def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
@@ -192,9 +187,9 @@ def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str 
 
 
 def approvals_by_environment(
-    arguments: Sequence[str], environments: Sequence[str], *, everything: bool = False
+    arguments: Sequence[str], environments: Sequence[str], *, everything: bool = False, copied: str = ""
 ) -> dict[str, Approvals]:
-    """Group approvals by environment.
+    """Group approvals by environment. `copied` is the value of NYL_COPIED_DIGESTS.
 
     Raises NYL-APPROVAL-INVALID for malformed or conflicting digests, and NYL-USAGE for an ambiguous or unselected
     environment.
@@ -209,7 +204,11 @@ def approvals_by_environment(
         if equals and known is not None and known != digest:
             raise _two_digests(environment, unit)
         found[environment][unit] = digest if equals else known
-    return {name: Approvals(digests, everything) for name, digests in found.items()}
+    addresses = copied.split()
+    return {
+        name: Approvals(digests, everything, frozenset(unit for unit in digests if f"{name}/{unit}" in addresses))
+        for name, digests in found.items()
+    }
 
 
 def _malformed(text: str, name: str, digest: str) -> NylError:
@@ -229,3 +228,15 @@ def _two_digests(environment: str, unit: str) -> NylError:
         environment=environment,
         unit=unit,
     )
+
+
+# Names from earlier releases.
+def missing_approval_reason(subject: ApprovalSubject, approval: Consent | None, need: str) -> str:
+    """Return the text of `missing_approval`, or ""."""
+    stop = missing_approval(subject, approval, approval_stop(Cause.APPROVAL, need) if need else None)
+    return stop.text if stop else ""
+
+
+def manual_approval_reason(policy: ApprovalPolicy | None) -> str:
+    """Return why the policy requires approval, or "" if there is no policy."""
+    return MANUAL_APPROVAL.text if policy is not None else ""

@@ -13,17 +13,20 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
+from nyl.engine.model.stops import DRIFT, INPUTS_CHANGED, NO_RECEIPT, Cause, Grant, Stop
 from nyl.engine.rules.approvals import (
+    MANUAL_APPROVAL,
     ApprovalSubject,
-    Authorization,
     approval_covers,
-    manual_approval_reason,
-    missing_approval_reason,
+    approval_stop,
+    missing_approval,
 )
 from nyl.engine.rules.execution_key import defines_field, differs_only_in_unused_files, execution_key, rerun_reason
 from nyl.engine.rules.holds import repair_approval_reason
-from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
+from nyl.engine.rules.permissions import Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy, is_forward_only
 from nyl.state.model.documents import (
@@ -37,10 +40,12 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.units.driver import Driver, RecoveryPolicy
-from nyl.units.outcomes import InspectOutcome, NotApplied, Succeeded, Unknown
+from nyl.units.outcomes import FailureCategory, InspectOutcome, NotApplied, Succeeded, Unknown
 
 _MAX_SUBSETS = 256
 """Enough for every combination of eight sensitive outputs."""
+_NOT_EVALUATED = Phrase("not evaluated", "`nyl plan` checks its inputs")
+_REPAIRED = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
 
 
 class DecisionStatus(Enum):
@@ -75,8 +80,10 @@ class Decision(Struct, frozen=True):
     """Whether manual changes are reverted too, because of drift or --reapply."""
     unsafe: bool = False
     """Whether a rerun requires approval. Set for current units and units that await inspection."""
-    approval: Authorization | None = None
-    limit: ChangeLimit | None = None
+    approval: Consent | None = None
+    limit: Permission | None = None
+    stop: Stop | None = None
+    """Why the unit does not run although it has work."""
 
     @property
     def readable(self) -> bool:
@@ -98,7 +105,7 @@ class RunRules(Struct, frozen=True):
     """The units that --reapply executes although they are current."""
     reason: str = ""
     """The --reason for --reapply."""
-    approved: Mapping[str, Authorization] = {}
+    approved: Mapping[str, Consent] = {}
     local: bool = False
     """Whether this is a --local run, which requires approval for units that are unsafe to rerun."""
     repairs: bool = True
@@ -126,6 +133,8 @@ class Candidate(Struct, frozen=True):
     repair: Repair | None = None
     """The `nyl exec` repair since the last execution, if any."""
     review: ReviewDecision = ReviewDecision()
+    has_plan: bool = False
+    """Whether its driver reports change digests."""
 
     @property
     def current(self) -> bool:
@@ -153,7 +162,7 @@ def decide(
     if condition is not None:
         return _decide_condition(condition, policy, inspected)
     if receipt is None:
-        return Decision(DecisionStatus.READY, "no receipt")
+        return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key == key and attempted:
         return Decision(DecisionStatus.READY, "an unfinished attempt may have changed it since its last success")
     if receipt.execution_key == key:
@@ -181,15 +190,26 @@ def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) ->
     """Decide for a unit whose execution key is unknown because its fingerprint was not evaluated."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, None)
-    return Decision(DecisionStatus.READY, "not evaluated" if observed and observed.receipt else "no receipt")
+    return Decision(DecisionStatus.READY, Clauses(_NOT_EVALUATED if observed and observed.receipt else NO_RECEIPT))
 
 
-def decide_blocked(why: str, observed: ObservedUnit | None) -> Decision:
+def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause.PRODUCER) -> Decision:
     """Decide for a unit whose producers are not ready. Uncertain takes precedence over blocked."""
     condition = observed.condition if observed else None
     if condition is not None and condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
-        return Decision(DecisionStatus.UNCERTAIN, condition.reason)
-    return Decision(DecisionStatus.BLOCKED, why)
+        return _uncertain(condition.reason)
+    return blocked(cause, why)
+
+
+def blocked(cause: Cause, why: str) -> Decision:
+    """Return the decision for a unit that cannot be resolved or started."""
+    return Decision(DecisionStatus.BLOCKED, why, stop=Stop(cause, why))
+
+
+def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -> Stop:
+    """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
+    cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
+    return Stop(cause, reason, Grant() if retryable else None)
 
 
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
@@ -207,7 +227,7 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     if decision.status is not DecisionStatus.READY:
         return decision
     if decision.inspecting:
-        return replace(decision, unsafe=bool(candidate.policy or _approval_reason(candidate, rules, decision)))
+        return replace(decision, unsafe=bool(candidate.policy or _need_of_approval(candidate, rules, decision)))
     if candidate.drift is not None and candidate.keyed:
         decision = replace(decision, drifted=True)
     repairs = candidate.drift is not None and rules.drift_repair is DriftRepair.CONVERGE
@@ -220,8 +240,8 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
     """Require approval for a repaired unit whose execution key is unknown."""
     if repair is None or decision.status is not DecisionStatus.READY:
         return decision
-    reason = f"{decision.reason}; {repair_approval_reason(repair)}"
-    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason)
+    stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), Grant(approval=True, has_plan=True))
+    return _awaiting(decision, stop)
 
 
 def forward_only_commit(
@@ -254,10 +274,10 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
     reason = kept_reason(commit)
     if observed is not None and observed.condition is not None:
         if is_uncertain(observed):
-            return Decision(DecisionStatus.UNCERTAIN, observed.condition.reason)
+            return _uncertain(observed.condition.reason)
         reason = f"{reason}; a later execution failed: {observed.condition.reason}"
     if drift is not None:
-        return Decision(DecisionStatus.DRIFTED, f"drifted; {reason}", drifted=True)
+        return _drifted(Clauses(DRIFT, reason), Grant(reapply=True))
     return Decision(DecisionStatus.CURRENT, reason)
 
 
@@ -265,7 +285,7 @@ def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
     """Explain why a receipt's execution key no longer matches."""
     if receipt.behavior_version != behavior_version:
         return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
-    return "execution inputs changed"
+    return Clauses(INPUTS_CHANGED)
 
 
 def is_uncertain(observed: ObservedUnit | None) -> bool:
@@ -313,8 +333,9 @@ def without_sensitive_values(
 def _decide_condition(condition: Condition, policy: RecoveryPolicy, inspected: InspectOutcome | None) -> Decision:
     if condition.state is ConditionState.FAILED:
         if condition.retryable:
-            return Decision(DecisionStatus.READY, f"the last execution failed and may be retried: {condition.reason}")
-        return Decision(DecisionStatus.FAILED, condition.reason)
+            return Decision(DecisionStatus.READY, _retry_reason(condition))
+        stop = failure_stop(condition.reason, condition.category, retryable=False)
+        return Decision(DecisionStatus.FAILED, condition.reason, stop=stop)
     if policy is RecoveryPolicy.CONVERGE:
         return Decision(DecisionStatus.READY, f"uncertain, but safe to run again: {condition.reason}", recovering=True)
     if isinstance(inspected, NotApplied):
@@ -322,40 +343,57 @@ def _decide_condition(condition: Condition, policy: RecoveryPolicy, inspected: I
         return Decision(DecisionStatus.READY, reason, recovering=True)
     if isinstance(inspected, Unknown):
         reason = f"{condition.reason}; an inspection could not determine its effects: {inspected.reason}"
-        return Decision(DecisionStatus.UNCERTAIN, reason)
+        return _uncertain(reason)
     if policy is RecoveryPolicy.INSPECT:
         reason = f"uncertain, to be inspected first: {condition.reason}"
         return Decision(DecisionStatus.READY, reason, inspecting=True)
-    return Decision(DecisionStatus.UNCERTAIN, condition.reason)
+    return _uncertain(condition.reason)
+
+
+def _retry_reason(condition: Condition) -> str:
+    reason = f"the last execution failed and may be retried: {condition.reason}"
+    if condition.category == FailureCategory.POLICY:
+        return Clauses(Phrase(reason, f"{condition.reason} in the last run"))
+    return reason
+
+
+def _uncertain(reason: str) -> Decision:
+    return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
+
+
+def _drifted(reason: str, grant: Grant) -> Decision:
+    return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, grant))
+
+
+def _awaiting(decision: Decision, stop: Stop) -> Decision:
+    reason = Clauses(decision.reason, stop.text)
+    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason, stop=stop)
 
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
-    drift = candidate.drift
-    reason = f"drifted: {drift}" if drift is not None and drift != "drifted" else "drifted"
+    is_drifted = candidate.drift is not None
     if candidate.unit in rules.reapplied and not candidate.fresh:
-        forced_reason = f"forced with --reapply: {rules.reason}"
+        reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
         return _apply_approval(
-            candidate, rules, Decision(DecisionStatus.READY, forced_reason, drifted=drift is not None, forced=True)
+            candidate, rules, Decision(DecisionStatus.READY, reason, drifted=is_drifted, forced=True)
         )
     if candidate.repair is not None:
-        repaired = Decision(
-            DecisionStatus.READY, "its receipt predates a repair", drifted=drift is not None, repaired=True
-        )
+        repaired = Decision(DecisionStatus.READY, Clauses(_REPAIRED), drifted=is_drifted, repaired=True)
         return _apply_approval(candidate, rules, repaired)
-    if drift is None:
+    if not is_drifted:
         return candidate.decision
+    reason = Sentence(DRIFT, "" if candidate.drift == DRIFT.text else f": {candidate.drift}")
+    repair = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    forced = _grant(candidate, Grant(approval=repair.stop is not None), reapply=True)
     if rules.only is not None and candidate.unit not in rules.only:
-        return Decision(DecisionStatus.DRIFTED, reason, drifted=True)
+        return _drifted(reason, forced)
     if rules.drift_repair is DriftRepair.MANUAL:
-        return Decision(
-            DecisionStatus.DRIFTED, f"{reason}; automatic repair is disabled (driftRepair: manual)", drifted=True
-        )
-    decision = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    return decision if rules.repairs else replace(decision, status=DecisionStatus.DRIFTED)
+        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), forced)
+    return repair if rules.repairs else replace(repair, status=DecisionStatus.DRIFTED)
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
-    """Attach the unit's approval to the decision, or make the unit await approval.
+    """Attach the unit's approval and permission to the decision, or make the unit await approval.
 
     The receipt stays unreadable if the unit's inputs changed or its last execution failed.
     """
@@ -366,33 +404,36 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
         repaired=candidate.repair is not None,
     )
     approval = rules.approved.get(candidate.unit)
-    need = _approval_reason(candidate, rules, decision)
-    missing = candidate.review.refusal or missing_approval_reason(subject, approval, need)
-    if not missing:
-        limit = candidate.review.limit
-        if approval_covers(subject, approval):
-            return replace(decision, approval=approval, limit=limit)
-        if candidate.policy is not None:  # `when: destructive`; any other policy has made the unit wait
-            limit = replace(limit or ChangeLimit(), non_destructive=True)
-        return replace(decision, limit=limit)
-    drifted = decision.drifted and candidate.current
-    waiting = f"{decision.reason}; {missing}"
-    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=waiting, drifted=drifted)
+    decision = replace(decision, limit=candidate.review.limit)
+    stop = candidate.review.stop or missing_approval(subject, approval, _need_of_approval(candidate, rules, decision))
+    if stop is not None:
+        if stop.lifted_by is not None:
+            stop = replace(stop, lifted_by=_grant(candidate, stop.lifted_by, reapply=decision.forced))
+        return _awaiting(replace(decision, drifted=decision.drifted and candidate.current), stop)
+    if approval_covers(subject, approval):
+        return replace(decision, approval=approval)
+    if candidate.policy is not None:  # `when: destructive`; any other policy has made the unit wait
+        return replace(decision, limit=replace(decision.limit or Permission(), destruction_needs_approval=True))
+    return decision
 
 
-def _approval_reason(candidate: Candidate, rules: RunRules, decision: Decision) -> str:
-    """Return why the unit requires approval, or ""."""
+def _grant(candidate: Candidate, grant: Grant, *, reapply: bool) -> Grant:
+    return replace(grant, reapply=reapply, has_plan=candidate.has_plan, inputs=candidate.key)
+
+
+def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
+    """Return why the unit requires approval, if it does."""
     if candidate.repair is not None:
-        return repair_approval_reason(candidate.repair)
+        return approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
-        return manual_approval_reason(candidate.policy)
+        return MANUAL_APPROVAL
     if candidate.safe:
-        return ""
+        return None
     if rules.local and not candidate.current:
-        return "it requires --approve in a --local run"
+        return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
     if candidate.current or (decision.drifted and not decision.recovering):
-        return "it is not safe to run again without an approval"
-    return ""
+        return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
+    return None
 
 
 def _sensitive(spec: Mapping[str, Any]) -> list[str]:

@@ -4,8 +4,11 @@ from collections.abc import Iterable, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.engine.model.results import Result, UnitReport, UnitState
+from nyl.core.sentences import Sentence, parts_of
+from nyl.engine.model.results import Action, Result, UnitReport, UnitState
+from nyl.engine.model.stops import DRIFT, Cause, Grant, Stop
 from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.next_steps import execution_step
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
@@ -71,24 +74,22 @@ def drift_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[Diagn
     return tuple(
         Diagnostic(
             Code.UNIT_DRIFTED,
-            f"unit {unit.unit} is {_with_prefix(unit.detail)}",
+            _message(unit),
             _fix(environment, unit),
             Severity.WARNING,
             environment,
             unit.unit,
         )
         for unit in units
-        if unit.verdict in (Result.DRIFTED, UnitState.DRIFTED)
+        if unit.verdict in (Result.DRIFTED, UnitState.DRIFTED) or unit.cause is Cause.DRIFTED
     )
 
 
-def _with_prefix(detail: str) -> str:
-    return detail if detail.startswith(DRIFTED) else f"{DRIFTED}: {detail}"
+def _message(unit: UnitReport) -> str:
+    detail = unit.reason if unit.verdict is Action.BLOCKED else unit.detail
+    return Sentence(f"unit {unit.unit} is ", "" if DRIFT in parts_of(detail) else f"{DRIFTED}: ", detail)
 
 
 def _fix(environment: str, unit: UnitReport) -> str:
-    options = reapply_options(unit.unit, unsafe=unit.unsafe, policy=unit.approval)
-    forced = f"force a rerun with `nyl reconcile -e {environment} {options}`"
-    if unit.verdict is UnitState.DRIFTED:
-        return f"run `nyl plan -e {environment}` to see whether the next reconcile repairs it, or {forced}"
-    return f"revert the drift and run `nyl verify -e {environment}`, or {forced}"
+    stop = unit.stop or Stop(Cause.DRIFTED, lifted_by=Grant())  # without a stop, the next reconcile repairs it
+    return Sentence("to repair the drift, ", execution_step(environment, unit.unit, stop))

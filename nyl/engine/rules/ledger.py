@@ -16,6 +16,7 @@ from nyl.engine.rules.attempts import has_attempt, inherit_attempts, without_voi
 from nyl.engine.rules.attestations import Dependencies, UnitAttestations
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import abandon_command, after_removal, is_permitted
+from nyl.engine.rules.permissions import LimitExceeded
 from nyl.engine.rules.takeover import Takeover, inherited_entries, runs_needed, sort_runs
 from nyl.project.templating.units import move_error
 from nyl.project.units import RenderedUnit, UnitAddress, moved_from
@@ -23,7 +24,7 @@ from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import ConditionState, Data, DesiredUnit, Hold, LifecycleState, ObservedUnit, Provenance
 from nyl.state.model.snapshot import Consumption, Renaming, RunRef, StateSnapshot, Transition, former_names
 from nyl.units.driver import ReceiptFacts
-from nyl.units.outcomes import InspectOutcome, Planned
+from nyl.units.outcomes import InspectOutcome
 
 _T = TypeVar("_T")
 
@@ -73,10 +74,8 @@ class Ledger(Struct, dict=True):
     """The state as it is stored, if there are renames."""
     look_alikes: Mapping[str, LookAlike] = {}
     """Leaving unit -> the unit that it resembles."""
-    exceeded: dict[str, str] = {}
-    """Unit -> why the change planned in this run exceeds its limit."""
-    stopped_plans: dict[str, Planned] = {}
-    """Unit -> the plan that this run made and was not allowed to apply."""
+    stopped: dict[str, LimitExceeded] = {}
+    """Unit -> the plan that this run made and was not allowed to apply, and why."""
     dependencies: dict[str, Dependencies] = {}
     """The declared dependencies of the units that have been resolved."""
 

@@ -8,6 +8,7 @@ from enum import Enum
 
 from msgspec import Struct
 
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.holds import apply_hold, held_without_incarnation
@@ -153,7 +154,7 @@ def without_teardown_condition(observed: ObservedUnit) -> ObservedUnit:
 
 def abandon_command(unit: UnitIdentity) -> str:
     """Return the command that abandons a unit's teardown, quoted for a message."""
-    return f"`nyl recover -e {unit.environment} --unit {unit.name} --abandon-teardown --reason <text>`"
+    return Sentence(command("recover", unit.environment, unit=unit.name, abandon_teardown=True, reason=REASON))
 
 
 def mark_retained(document: DesiredUnit) -> DesiredUnit:

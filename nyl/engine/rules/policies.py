@@ -9,7 +9,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
-from nyl.engine.model.results import Action, UnitReport
 from nyl.project.resources import Enforcement
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import remedy
@@ -32,15 +31,6 @@ def waiver_reason(results: Iterable[PolicyResult]) -> str:
     """Return why the plan needs an approval of its digest, or ""."""
     failed = _failed(results, Enforcement.APPROVAL)
     return failed and f"it needs an approval of its plan's digest, because {failed} failed"
-
-
-def with_planned_results(unit: UnitReport, results: Sequence[PolicyResult]) -> UnitReport:
-    """Add the results to a unit's entry in a plan, which awaits approval if a waiver would let it run."""
-    unit, reason = replace(unit, policies=tuple(results)), waiver_reason(results)
-    if not reason or denial(results):
-        return unit
-    verdict = Action.AWAIT_APPROVAL if unit.verdict is Action.EXECUTE else unit.verdict
-    return replace(unit, verdict=verdict, detail="; ".join(filter(None, (unit.detail, reason))))
 
 
 def plan_diagnostics(

@@ -1,40 +1,34 @@
-"""Decide whether a change is within what was reviewed.
+"""Compare a unit with the plan that was reviewed, before the unit starts.
 
-A `ReviewDecision` compares the inputs before a unit starts. Its `ChangeLimit` is then checked against the driver's
-fresh plan.
+The result is a refusal, or the `Permission` with which the driver's fresh plan is checked.
 """
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any
 
 import msgspec
 from msgspec import Struct
 
-from nyl.core.canonical import digest, keyed_digest
-from nyl.core.pointers import with_parents
+from nyl.core.canonical import digest
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
-from nyl.core.text import enumerated
-from nyl.engine.model.results import Action, LeavingEffect
-from nyl.engine.rules.approvals import Authorization, digest_mismatch_reason
-from nyl.state.model.documents import DesiredUnit
-from nyl.units.outcomes import (
-    NO_VALUE,
-    UNKNOWN_VALUE,
-    AwaitingApproval,
-    Planned,
-    ResourceAction,
-    ResourceChange,
-    ResourceValues,
+from nyl.engine.model.results import Action, LeavingEffect, UnitReport
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.rules.permissions import (
+    NOT_REVIEWED,
+    UNSEEN_TEARDOWN,
+    Ceiling,
+    Consent,
+    Permission,
+    check_change,
+    guarded,
 )
+from nyl.state.model.documents import DesiredUnit
+from nyl.units.outcomes import Planned, ResourceChange, ResourceValues
 
 Sha256Digest = Annotated[str, msgspec.Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
 
-OUTSIDE_PLAN = "not covered by the reviewed plan"
-"""The prefix of every reason for which --plan or --shown stops a unit."""
-
-_IN_PLACE = (ResourceAction.CREATE, ResourceAction.UPDATE)
-_NEW_OBJECT = (ResourceAction.CREATE, ResourceAction.REPLACE)
+_PUBLICATION = "KubernetesPublication"
 
 
 class _Preview(Struct, frozen=True, rename="camel"):
@@ -65,67 +59,67 @@ class ReviewedPlan(Struct, frozen=True):
     units: Mapping[str, ReviewedUnit]
 
 
-class ShownChanges(Struct, frozen=True):
-    """The changes of one unit in all plans that a person has seen."""
+class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
+    """The destructive part of a unit's plan, in the format of a `--shown` file."""
 
-    resources: frozenset[ResourceChange] = frozenset()
-    digests: frozenset[str] = frozenset()
-    teardown: bool = False
-    exact: bool = False
-    """Whether only a plan with one of the `digests` counts as seen."""
+    action: str = Action.EXECUTE.value
+    resources: tuple[ResourceChange, ...] = ()
+    change_digest: Sha256Digest | None = None
 
-
-class ChangeLimit(Struct, frozen=True):
-    """The conditions that a unit's fresh plan must meet."""
-
-    digest: str | None = None
-    """The reviewed change digest. A preview has none."""
-    resources: tuple[ResourceChange, ...] | None = None
-    """The reviewed resource actions."""
-    creates_only: bool = False
-    """Whether the unit could not be planned or previewed."""
-    non_destructive: bool = False
-    """Whether a destructive plan needs an approval that was not given."""
-    approved: str | None = None
-    """The digest passed to --approve."""
-    ignores_updates: bool = False
-    """Whether any creation or in-place update is covered, because an assumed or unknown input has changed."""
-    values: ResourceValues | None = None
-    """The reviewed attribute values."""
-    key: str = ""
-    """The reviewed execution key."""
-    shown: ShownChanges | None = None
-    """The changes that a person saw, if destructive ones are limited to those."""
-    destruction_refusal: str = ""
-    """Why the plan must not delete or replace anything, even with an approval."""
+    @classmethod
+    def of(cls, unit: UnitReport) -> "ShownUnit":
+        """Return all destructive changes of a planned unit. A plan without addresses is identified by its digest."""
+        return cls(
+            (Action.TEARDOWN if unit.verdict is Action.TEARDOWN else Action.EXECUTE).value,
+            guarded(unit.resources or ()),
+            unit.change_digest if unit.destructions and unit.resources is None else None,
+        )
 
     @property
-    def covers_nothing(self) -> bool:
-        """Whether every plan is stopped, so that the driver is called only to report it."""
-        return self.shown is not None and self.shown.exact and not self.shown.digests
+    def consent(self) -> Consent:
+        """What a person accepts by seeing these changes."""
+        return Consent(digest=self.change_digest, resources=self.resources, teardown=self.action == Action.TEARDOWN)
 
+    def __or__(self, other: "ShownUnit") -> "ShownUnit":
+        return ShownUnit(
+            self.action if self.action == Action.TEARDOWN else other.action,
+            tuple(dict.fromkeys((*self.resources, *other.resources))),
+            self.change_digest or other.change_digest,
+        )
 
-AllowedChange = str | ChangeLimit | None
-"""The change that a driver may apply: the one with this digest, one within this limit, or any."""
-
-
-@dataclass(frozen=True)
-class LimitExceeded(AwaitingApproval):
-    """A unit did not start because its fresh plan exceeds its limit."""
-
-    reason: str
-    planned: Planned | None = None
+    def covers(self, other: "ShownUnit") -> bool:
+        """Return whether this includes every change of `other`."""
+        return self | other == self and other.change_digest in (None, self.change_digest)
 
 
 class ReviewDecision(Struct, frozen=True):
-    """The reason that a unit must not start, or else the limit on its change."""
+    """The reason that a unit must not start, or else the permission for its plan."""
 
     refusal: str = ""
-    limit: ChangeLimit | None = None
+    limit: Permission | None = None
+    cause: Cause = Cause.OUTSIDE_PLAN
+    lifted_by: Grant | None = None
 
-    def limited(self, **conditions: Any) -> "ReviewDecision":
-        """Add fields of `ChangeLimit` to the limit."""
-        return self if self.refusal else ReviewDecision(limit=replace(self.limit or ChangeLimit(), **conditions))
+    @classmethod
+    def of(cls, stop: Stop) -> "ReviewDecision":
+        """Return the decision that stops a unit."""
+        return cls(stop.text, None, stop.cause, stop.lifted_by)
+
+    @property
+    def stop(self) -> Stop | None:
+        """The refusal, if any."""
+        return Stop(self.cause, self.refusal, self.lifted_by) if self.refusal else None
+
+    def limited_to(self, shown: Sequence[Consent], *, is_teardown: bool = False) -> "ReviewDecision":
+        """Permit only the destructive changes that a person saw."""
+        limit = self.limit or Permission()
+        limit = replace(limit, consents=tuple(shown), destruction_needs_showing=True, is_teardown=is_teardown)
+        return replace(self, limit=limit)
+
+    def without_destruction(self, newer_commit: str) -> "ReviewDecision":
+        """Leave deletions and replacements to the run of a newer commit."""
+        limit = self.limit or Permission()
+        return replace(self, limit=replace(limit, ceiling=replace(limit.ceiling, newer_commit=newer_commit)))
 
 
 def review_execution(
@@ -147,7 +141,7 @@ def review_execution(
     if entry.may_run:
         if entry.inputs_digest is None or entry.inputs_digest != own_inputs(entry.preview.fingerprint_values):
             return _refuse("its own inputs changed after the plan")
-        return ReviewDecision(limit=_previewed_limit(entry, references or {}) if reports_digest else None)
+        return _below(_previewed_ceiling(entry, references or {}) if reports_digest else None)
     if entry.action not in (Action.EXECUTE, Action.AWAIT_APPROVAL):
         return _refuse(f"its planned action was {entry.action}")
     # The execution key does not cover the approval policy, the deletion policy or the timeout.
@@ -159,7 +153,7 @@ def review_execution(
             return _refuse(f"its execution key changed from {entry.execution_key} to {key}")
         if entry.own_inputs_digest != own_inputs(None):
             return _refuse("its own inputs changed after the plan")
-    return ReviewDecision(limit=_planned_limit(entry) if reports_digest else None)
+    return _below(_planned_ceiling(entry) if reports_digest else None)
 
 
 def review_deletion(
@@ -170,14 +164,18 @@ def review_deletion(
         return _refuse(f"the plan does not list the action {effect} for this unit")
     if entry.inputs_digest != incarnation_digest(document):
         return _refuse("the unit was changed or recreated after the plan")
-    return ReviewDecision(limit=_planned_limit(entry) if reports_digest else None)
+    return _below(_planned_ceiling(entry) if reports_digest else None)
 
 
-def limit_teardown_to_shown(review: ReviewDecision, shown: ShownChanges, *, reports_digest: bool) -> ReviewDecision:
+def limit_teardown_to_shown(
+    review: ReviewDecision, shown: Sequence[Consent], *, reports_digest: bool
+) -> ReviewDecision:
     """Allow a teardown only if a person saw it. A unit that can plan starts anyway, to report its plan and digest."""
     if reports_digest:
-        return review.limited(shown=replace(shown, exact=not shown.teardown))
-    return review if shown.teardown or review.refusal else _refuse("no one has seen its teardown")
+        return review.limited_to(shown, is_teardown=True)
+    if review.refusal or any(consent.teardown for consent in shown):
+        return review
+    return ReviewDecision.of(Stop(Cause.UNSEEN, f"{NOT_REVIEWED}: {UNSEEN_TEARDOWN}", Grant()))
 
 
 def incarnation_digest(document: DesiredUnit) -> str:
@@ -187,45 +185,25 @@ def incarnation_digest(document: DesiredUnit) -> str:
 
 def new_plan_fix(environment: str) -> str:
     """Return the fix for a unit that --plan stopped."""
-    return f"review a new plan from `nyl plan -e {environment} --preview -o json` and pass it to --plan"
-
-
-def allowed_change(approval: Authorization | None, limit: ChangeLimit | None) -> AllowedChange:
-    """Combine an approval's digest with a limit. A change must satisfy both."""
-    approved = approval.digest if approval else None
-    return approved if limit is None else replace(limit, approved=approved)
-
-
-def limit_violation(limit: ChangeLimit, planned: Planned) -> str:
-    """Return why a fresh plan exceeds the limit, or ""."""
-    if limit.destruction_refusal and (destroyed := _destroyed_resources(planned)):
-        return f"it would {destroyed}, so {limit.destruction_refusal}"
-    # An approval of exactly this plan is a review of it.
-    difference = "" if limit.approved == planned.digest else _difference(limit, planned)
-    if difference := difference or _unseen(limit.shown, planned):
-        reviewed = f"; the reviewed digest began with {limit.digest.partition(':')[2][:12]}" if limit.digest else ""
-        differs = reviewed if limit.digest != planned.digest else ""
-        return f"{OUTSIDE_PLAN}: {difference}{differs}; the new digest is {planned.digest}"
-    if limit.approved not in (None, planned.digest):
-        return digest_mismatch_reason(planned.digest)
-    return destruction_reason(planned) if limit.non_destructive else ""
-
-
-def destruction_reason(planned: Planned) -> str:
-    """Return why `approval.when: destructive` requires approval for a plan, or ""."""
-    why = _destroyed_resources(planned)
-    if planned.resources is None and planned.destructions is None:
-        why = planned.text.strip() and "its plan does not list resource actions and may be destructive"
-    return why and f"it needs an approval (when: destructive): {why}"
+    plan = replace(command("plan", environment, preview=True), argument="-o json")
+    fix = Sentence("review a new plan from ", plan, " and pass it to --plan")
+    return Sentence(Phrase(fix, in_workflow=Sentence("run ", command("reconcile", environment), " to plan again")))
 
 
 def _refuse(why: str) -> ReviewDecision:
-    return ReviewDecision(f"{OUTSIDE_PLAN}: {why}")
+    return ReviewDecision(f"{NOT_REVIEWED}: {why}")
 
 
-def _previewed_limit(entry: ReviewedUnit, references: Mapping[str, Any]) -> ChangeLimit:
+def _below(ceiling: Ceiling | None) -> ReviewDecision:
+    return ReviewDecision(limit=Permission(ceiling) if ceiling else None)
+
+
+def _previewed_ceiling(entry: ReviewedUnit, references: Mapping[str, Any]) -> Ceiling:
+    if entry.resources is None and entry.kind == _PUBLICATION:
+        # A new image updates the objects that refer to it, which a plan cannot show before the image is built.
+        return Ceiling(resources=(), ignores_updates=True)
     provisional = entry.preview.provisional_values
-    return ChangeLimit(
+    return Ceiling(
         resources=entry.resources,
         creates_only=entry.resources is None,
         ignores_updates=any(value != digest(references.get(pointer)) for pointer, value in provisional.items()),
@@ -233,85 +211,35 @@ def _previewed_limit(entry: ReviewedUnit, references: Mapping[str, Any]) -> Chan
     )
 
 
-def _planned_limit(entry: ReviewedUnit) -> ChangeLimit | None:
+def _planned_ceiling(entry: ReviewedUnit) -> Ceiling | None:
     if entry.change_digest is None:
-        return None if entry.plan_error is None else ChangeLimit(creates_only=True)
-    key = entry.execution_key or ""
-    return ChangeLimit(entry.change_digest, entry.resources, values=entry.resource_values, key=key)
+        return None if entry.plan_error is None else Ceiling(creates_only=True)
+    return Ceiling(entry.change_digest, entry.resources, values=entry.resource_values, key=entry.execution_key or "")
 
 
-def _destroyed_resources(planned: Planned) -> str:
-    """List the deletions and replacements that a plan reports."""
-    if planned.resources is None:
-        return enumerated(planned.destructions or ())
-    return enumerated(change for change in planned.resources if change.is_destructive)
+# Names from earlier releases.
+AllowedChange = Permission | str | None
 
 
-def _difference(limit: ChangeLimit, planned: Planned) -> str:
-    # Plan files of earlier releases have digests that do not depend on the key.
-    if limit.digest is not None and planned.digest in (limit.digest, keyed_digest(limit.digest, limit.key)):
-        return ""
-    fresh = [change for change in planned.resources or () if not (limit.ignores_updates and change.action in _IN_PLACE)]
-    if limit.creates_only:
-        others = [change for change in fresh if change.action is not ResourceAction.CREATE]
-        listed = enumerated(others or planned.destructions or ())
-        return listed and f"without a plan or preview it may only create resources, but its changes are: {listed}"
-    if limit.resources is None:
-        return "the planned values changed" if limit.digest else ""
-    if planned.resources is None:
-        return "its plan no longer lists resource actions" if limit.resources or limit.digest else ""
-    if limit.values is not None and planned.values is not None and not limit.ignores_updates:
-        return _uncovered(fresh, planned.values, limit.resources, limit.values)
-    if added := _missing(fresh, limit.resources):
-        return f"it would also {added}"
-    return "the planned values changed" if limit.digest and fresh else ""
+def as_permission(allowed: AllowedChange) -> Permission:
+    """Accept an approved digest, or None for any change, in place of a permission."""
+    return allowed if isinstance(allowed, Permission) else change_limit(approved=allowed)
 
 
-def _uncovered(
-    fresh: Iterable[ResourceChange], values: ResourceValues, reviewed: Iterable[ResourceChange], targets: ResourceValues
-) -> str:
-    """Describe the changes that do not lead to a reviewed result.
-
-    Another run may have done part of the work, so that a reviewed creation or replacement has become an update.
-    """
-    known = set(reviewed)
-    created = {change.address for change in known if change.action in _NEW_OBJECT}
-    added, altered = [], []
-    for change in fresh:
-        address = change.address
-        if change not in known and not (change.action in _IN_PLACE and address in created):
-            added.append(change)
-        elif not _reaches(values.get(address, {}), targets.get(address, {}), is_complete=address in created):
-            altered.append(address)
-    parts = (
-        added and f"it would also {enumerated(added)}",
-        altered and f"the planned values changed for {enumerated(dict.fromkeys(altered))}",
-    )
-    return "; ".join(part for part in parts if part)
+def change_limit(
+    digest: str | None = None,
+    resources: tuple[ResourceChange, ...] | None = None,
+    creates_only: bool = False,
+    non_destructive: bool = False,
+    approved: str | None = None,
+    ignores_updates: bool = False,
+) -> Permission:
+    """Build a permission from the fields of the former `ChangeLimit`."""
+    consents = (Consent("", approved),) if approved else ()
+    return Permission(Ceiling(digest, resources, creates_only, ignores_updates), consents, non_destructive)
 
 
-def _reaches(values: Mapping[str, str], targets: Mapping[str, str], *, is_complete: bool) -> bool:
-    """Return whether each attribute gets its reviewed value, or was shown as unknown."""
-    return all(
-        targets.get(pointer, NO_VALUE if is_complete else None) == value
-        or UNKNOWN_VALUE in map(targets.get, with_parents(pointer))
-        for pointer, value in values.items()
-    )
-
-
-def _missing(changes: Iterable[ResourceChange], others: Iterable[ResourceChange]) -> str:
-    known = set(others)
-    return enumerated(change for change in changes if change not in known)
-
-
-def _unseen(shown: ShownChanges | None, planned: Planned) -> str:
-    if shown is None or planned.digest in shown.digests:
-        return ""
-    if shown.exact:
-        return "no one has seen its teardown"
-    if planned.resources is None:
-        unseen = enumerated(planned.destructions or ())
-    else:
-        risky = (each for each in planned.resources if each.is_destructive or each.action is ResourceAction.INVOKE)
-        unseen = _missing(risky, shown.resources)
-    return unseen and f"no one has seen that it would {unseen}"
+def limit_violation(limit: Permission, planned: Planned) -> str:
+    """Return the text of `check_change`, or ""."""
+    stop = check_change(planned, limit)
+    return stop.text if stop else ""

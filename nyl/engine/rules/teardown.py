@@ -8,18 +8,21 @@ from enum import Enum
 
 from msgspec import Struct
 
+from nyl.core.sentences import Clauses, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.approvals import (
+    MANUAL_APPROVAL,
     ApprovalSubject,
-    Authorization,
     approval_covers,
-    manual_approval_reason,
-    missing_approval_reason,
+    approval_stop,
+    missing_approval,
 )
 from nyl.engine.rules.holds import effective_policy, repair_approval_reason, repair_of
 from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted, successor_of
-from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision, ReviewedPlan
+from nyl.engine.rules.permissions import Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan, incarnation_digest
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import (
     ConditionState,
@@ -72,6 +75,24 @@ READY_OR_UNAPPROVED = (TeardownStatus.READY, TeardownStatus.UNAPPROVED)
 """Teardowns that can start, apart from approval and checks that have not run yet."""
 
 _PROCEEDS = (TeardownStatus.READY, TeardownStatus.RETAIN, TeardownStatus.RELEASE)
+_TRIGGERS = {
+    DeletionReason.OMISSION: "removed from the source",
+    DeletionReason.TEARDOWN: "its teardown was requested",
+    DeletionReason.REPLACE: "its replacement was requested",
+    DeletionReason.KIND_CHANGE: "its kind changed",
+    DeletionReason.DECOMMISSION: "the environment's teardown was requested",
+}
+_CAUSES = {
+    TeardownStatus.UNPERMITTED: Cause.TEARDOWN_NOT_ALLOWED,
+    TeardownStatus.BEHIND: Cause.LEAVING_CONSUMER,
+    TeardownStatus.WAITING: Cause.TEARDOWN_WAIT,
+    TeardownStatus.UNREADY: Cause.INCOMPLETE_TEARDOWN,
+    TeardownStatus.HAS_DEPENDENTS: Cause.IN_USE,
+    TeardownStatus.HELD: Cause.HELD,
+    TeardownStatus.FAILED: Cause.FAILED,
+    TeardownStatus.UNCERTAIN: Cause.UNCERTAIN,
+    TeardownStatus.BROKEN: Cause.ERROR,
+}
 
 
 class TeardownDecision(Struct, frozen=True):
@@ -80,12 +101,19 @@ class TeardownDecision(Struct, frozen=True):
     status: TeardownStatus
     reason: str = ""
     others: tuple[str, ...] = ()
-    approval: Authorization | None = None
-    digest: str | None = None
-    """The planned change's digest, if the teardown awaits approval and the driver reported one."""
-    policy: ApprovalPolicy | None = None
-    """The policy that the missing approval must satisfy."""
-    limit: ChangeLimit | None = None
+    approval: Consent | None = None
+    limit: Permission | None = None
+    cause: Cause | None = None
+    """Set if the status has several causes."""
+    grant: Grant | None = None
+    """The options that the teardown needs, whatever else it waits for. None if no option can start it."""
+
+    @property
+    def stop(self) -> Stop | None:
+        """Why the deletion does not proceed, if it does not."""
+        cause = self.cause or _CAUSES.get(self.status)
+        awaits_options = self.status in (TeardownStatus.UNPERMITTED, TeardownStatus.UNAPPROVED)
+        return Stop(cause, self.reason, self.grant if awaits_options else None) if cause else None
 
 
 class TeardownFacts(Struct, frozen=True):
@@ -114,6 +142,8 @@ class TeardownFacts(Struct, frozen=True):
     """The producers that `nyl teardown --all` spares because this unit keeps its resources."""
     spared_for: tuple[str, ...] = ()
     """The units that protect it in that way, directly or not."""
+    has_plan: bool = False
+    """Whether its driver reports change digests."""
 
 
 class Permissions(Struct, frozen=True):
@@ -125,7 +155,7 @@ class Permissions(Struct, frozen=True):
     allow_teardown: bool = False
     allow_dependents: bool = False
     allow_incomplete: bool = False
-    approved: Mapping[str, Authorization] = {}
+    approved: Mapping[str, Consent] = {}
     stops_at_waits: bool = False
     allow_teardown_of: frozenset[str] = frozenset()
     """Units that may be torn down without `allow_teardown`."""
@@ -155,7 +185,7 @@ def decide_teardown(
     *,
     allow_teardown: bool,
     allow_incomplete: bool = False,
-    approval: Authorization | None = None,
+    approval: Consent | None = None,
 ) -> TeardownDecision:
     """Decide a unit's next deletion step. `block_for_dependents` then checks dependents that are not being deleted.
 
@@ -166,44 +196,51 @@ def decide_teardown(
     if facts.protects:
         reason = f"it stays in the state because it uses {', '.join(facts.protects)}; --allow-dependents releases it"
         return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
-    unreviewed = _unreviewed(facts)
     if facts.effect is not LeavingEffect.TEARDOWN:
-        return (
-            unreviewed
-            or _behind(facts)
-            or TeardownDecision(
-                TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
-            )
-        )
-    stuck = _decide_condition(facts) or _unrequested(facts) or _spared(facts) or unreviewed
-    if stuck is not None:
+        if facts.review.stop is not None:
+            return _unapproved(facts.review.stop)
+        status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
+        return _behind(facts) or TeardownDecision(status)
+    if stuck := _decide_condition(facts) or _unrequested(facts) or _spared(facts):
         return stuck
-    document = facts.document
-    repair, policy = repair_of(facts.observed), effective_policy(facts.policy, facts.observed)
-    subject = ApprovalSubject(document.execution_key, document.unit.uid, policy, facts.replanned, repair is not None)
-    missing = missing_approval_reason(subject, approval, repair_approval_reason(repair) or _approval_reason(facts))
-    if not (allow_teardown or is_permitted(document)):
-        return _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, missing, policy=policy)
-    if document.readiness and not (allow_incomplete or is_in_progress(document)):
-        return _unready(document)
-    if missing:
-        return TeardownDecision(TeardownStatus.UNAPPROVED, missing, digest=facts.replanned, policy=policy)
-    given = approval if approval_covers(subject, approval) else None
-    return _behind(facts) or TeardownDecision(
-        TeardownStatus.READY, _waiting_reason(facts) + _declared_again(facts), approval=given, limit=facts.review.limit
+    document, subject = facts.document, _subject(facts)
+    missing = missing_approval(subject, approval, _need_of_approval(facts))
+    grant = Grant(
+        approval=missing is not None,
+        teardown=not is_permitted(document),
+        has_plan=facts.has_plan,
+        inputs=incarnation_digest(document),
     )
+    if stop := facts.review.stop:
+        return replace(_unapproved(stop), grant=grant if stop.lifted_by else None)
+    if grant.teardown and not allow_teardown:
+        decision = _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, missing.text if missing else "")
+    elif document.readiness and not (allow_incomplete or is_in_progress(document)):
+        decision = _unready(document)
+    elif missing is not None:
+        decision = _unapproved(missing)
+    else:
+        given = approval if approval_covers(subject, approval) else None
+        reason = Clauses(_waiting_reason(facts), _declared_again(facts))
+        decision = _behind(facts) or TeardownDecision(TeardownStatus.READY, reason, approval=given)
+    return replace(decision, limit=facts.review.limit, grant=grant)
 
 
 def how_to_keep(document: DesiredUnit) -> str:
     """Explain how to stop the started or requested teardown of a declared unit."""
-    return f"to keep the declared unit, run {abandon_command(document.unit)}"
+    return Sentence("to keep the declared unit, run ", abandon_command(document.unit))
+
+
+def teardown_trigger(reason: DeletionReason) -> Phrase:
+    """Return the clause that says why a teardown starts."""
+    return Phrase(f"teardown ({reason})", _TRIGGERS[reason])
 
 
 def block_for_dependents(decision: TeardownDecision, document: DesiredUnit, users: Sequence[str]) -> TeardownDecision:
     """Block a teardown that has not started if the remaining units in `users` depend on it."""
     if decision.status not in READY_OR_UNAPPROVED or is_in_progress(document) or not users:
         return decision
-    return _used_by(users)
+    return replace(_used_by(users), grant=decision.grant)
 
 
 def protected_producers(
@@ -290,18 +327,25 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
     return tuple(sorted(named - recorded.keys()))
 
 
-def _unreviewed(facts: TeardownFacts) -> TeardownDecision | None:
-    refusal = facts.review.refusal
-    return TeardownDecision(TeardownStatus.UNAPPROVED, refusal, digest=facts.replanned) if refusal else None
+def _subject(facts: TeardownFacts) -> ApprovalSubject:
+    document, policy = facts.document, effective_policy(facts.policy, facts.observed)
+    is_repaired = repair_of(facts.observed) is not None
+    return ApprovalSubject(document.execution_key, document.unit.uid, policy, facts.replanned, is_repaired)
+
+
+def _unapproved(stop: Stop) -> TeardownDecision:
+    return TeardownDecision(TeardownStatus.UNAPPROVED, stop.text, cause=stop.cause)
 
 
 def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
     if successor := successor_of(facts.document):
-        return TeardownDecision(TeardownStatus.UNREQUESTED, f"{successor} appears to manage the same resources")
+        reason = f"{successor} appears to manage the same resources"
+        return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
     if facts.unproven and not is_permitted(facts.document):
         unit = facts.document.unit
-        command = f"`nyl teardown -e {unit.environment} --unit {unit.name}`"
-        return TeardownDecision(TeardownStatus.UNREQUESTED, f"its spec never succeeded, so it waits for {command}")
+        request = command("teardown", unit.environment, unit=unit.name)
+        reason = Sentence("its spec never succeeded, so it waits for ", request)
+        return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.NEVER_SUCCEEDED)
     return None
 
 
@@ -346,8 +390,10 @@ def _decide_condition(facts: TeardownFacts) -> TeardownDecision | None:
     return TeardownDecision(TeardownStatus.FAILED if failed else TeardownStatus.UNCERTAIN, condition.reason)
 
 
-def _approval_reason(facts: TeardownFacts) -> str:
-    return "" if is_in_progress(facts.document) else manual_approval_reason(facts.policy)
+def _need_of_approval(facts: TeardownFacts) -> Stop | None:
+    if repair := repair_of(facts.observed):
+        return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
+    return MANUAL_APPROVAL if facts.policy is not None and not is_in_progress(facts.document) else None
 
 
 def _unready(document: DesiredUnit) -> TeardownDecision:
@@ -364,14 +410,14 @@ def _waiting_reason(facts: TeardownFacts) -> str:
         return f"the last teardown {how} and may run again: {condition.reason}"
     if observed is not None and observed.teardown is not None:
         return f"its teardown continues: {observed.teardown.reason}"
-    return f"teardown ({deletion.reason})" if deletion else "teardown"
+    return Clauses(teardown_trigger(deletion.reason)) if deletion else "teardown"
 
 
 def _declared_again(facts: TeardownFacts) -> str:
     deletion = facts.document.deletion
     if not facts.declared or deletion is None or deletion.requested is not None:
         return ""
-    return f"; {how_to_keep(facts.document)}"
+    return how_to_keep(facts.document)
 
 
 def _without_incarnation(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:

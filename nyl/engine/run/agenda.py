@@ -17,14 +17,14 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation, Result
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.rules.approvals import Approver, digest_mismatch_reason
+from nyl.engine.rules.approvals import Approver
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.attestations import driver_results, merge_results
 from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.reviewed_plan import LimitExceeded
+from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
 from nyl.engine.run.resolver import Resolution
 from nyl.git.worktree.status import is_snapshot_ref
 from nyl.state.model.attestations import Subject

@@ -15,13 +15,15 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
 from nyl.engine.model.requests import ApprovalChoice
 from nyl.engine.model.results import Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.states import ci_run
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.ancestry import WAITS_FOR_TIP, tip_warning
+from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.approvals import (
     Approvals,
     Approver,
@@ -29,17 +31,15 @@ from nyl.engine.rules.approvals import (
     ApproverLookup,
     ApproverQuery,
     ApproverSources,
-    Authorization,
     approve_option,
 )
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.drift import reapply_options
 from nyl.engine.rules.lifecycle import is_in_progress
-from nyl.engine.rules.reviewed_plan import OUTSIDE_PLAN, new_plan_fix
+from nyl.engine.rules.next_steps import execution_step, retry_command
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.resolver import Resolution
 from nyl.git.config import Identity
 from nyl.project.templating.units import approval_policy
-from nyl.project.units import ApprovalBinding
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 _NO_EFFECT_REASONS = {
@@ -80,8 +80,8 @@ class Approvable(Struct, frozen=True):
 class BoundApprovals(Struct, frozen=True):
     """Authorized executions and teardowns by unit, and warnings for approvals that have no effect."""
 
-    executions: Mapping[str, Authorization] = {}
-    teardowns: Mapping[str, Authorization] = {}
+    executions: Mapping[str, Consent] = {}
+    teardowns: Mapping[str, Consent] = {}
     warnings: tuple[Diagnostic, ...] = ()
 
 
@@ -150,16 +150,16 @@ def bind_approvals(approvals: Approvals, among: Approvable) -> BoundApprovals:
     """
     known = among.resolutions.keys() | among.leaving.keys()
     check_approvable(among.environment, approvals, known, among.reports_digest)
-    executions, teardowns, warnings = dict[str, Authorization](), dict[str, Authorization](), list[Diagnostic]()
+    executions, teardowns, warnings = dict[str, Consent](), dict[str, Consent](), list[Diagnostic]()
     for unit, digest in _approved_units(approvals, among):
         document, resolution = among.leaving.get(unit), among.resolutions.get(unit)
-        why = _no_effect_reason(document, resolution)
+        why, by_person = _no_effect_reason(document, resolution), unit not in approvals.copied
         if why:
             warnings.append(_no_effect_warning(among.environment, unit, why, resolution))
         elif document is not None:
-            teardowns[unit] = Authorization(document.execution_key, digest, document.unit.uid)
+            teardowns[unit] = Consent(document.execution_key, digest, document.unit.uid, by_person=by_person)
         elif resolution is not None and resolution.key is not None:
-            executions[unit] = Authorization(resolution.key, digest)
+            executions[unit] = Consent(resolution.key, digest, by_person=by_person)
     return BoundApprovals(executions, teardowns, tuple(warnings))
 
 
@@ -195,7 +195,9 @@ def check_approvable(
 def approval_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[Diagnostic, ...]:
     """Return a warning for each unit that awaits approval or a newer commit's run."""
     waiting = (Result.AWAITING_APPROVAL, UnitState.AWAITING_APPROVAL)
-    return tuple(_approval_warning(environment, unit) for unit in units if unit.verdict in waiting)
+    return tuple(
+        _approval_warning(environment, unit, unit.stop) for unit in units if unit.stop and unit.verdict in waiting
+    )
 
 
 def approver_of(printed: bytes) -> Approver:
@@ -288,7 +290,7 @@ def _approved_units(approvals: Approvals, among: Approvable) -> Iterator[tuple[s
 def _may_wait(resolution: Resolution) -> bool:
     """Return whether a unit awaits approval, or may after an inspection or a destructive plan."""
     decision = resolution.decision
-    if decision.limit is not None and decision.limit.non_destructive:
+    if decision.limit is not None and decision.limit.destruction_needs_approval:
         return True
     return decision.status is DecisionStatus.AWAITING_APPROVAL or (decision.inspecting and decision.unsafe)
 
@@ -310,13 +312,12 @@ def _no_effect_reason(document: DesiredUnit | None, resolution: Resolution | Non
 
 def _no_effect_warning(environment: str, unit: str, why: str, resolution: Resolution | None) -> Diagnostic:
     status = resolution.status if resolution else DecisionStatus.HELD
-    if status is DecisionStatus.DRIFTED and resolution is not None:
-        options = reapply_options(unit, unsafe=resolution.decision.unsafe)
-        fix = f"run `nyl reconcile -e {environment} {options}` to execute it"
+    if status is DecisionStatus.DRIFTED and resolution and resolution.decision.stop:
+        fix = execution_step(environment, unit, resolution.decision.stop)
     elif status is DecisionStatus.HELD:
-        fix = f"run `nyl resume -e {environment} --unit {unit}` first"
+        fix = Sentence("run ", command("resume", environment, unit=unit), " first")
     elif status in (DecisionStatus.FAILED, DecisionStatus.UNCERTAIN):
-        fix = f"run `nyl recover -e {environment} --unit {unit} --retry --reason <text>` once it is safe to run again"
+        fix = Sentence("run ", retry_command(environment, unit), " once it is safe to run again")
     else:
         reason = f" ({resolution.decision.reason})" if resolution and resolution.decision.reason else ""
         fix = f"reconcile its dependencies first{reason}, then approve it in the next run"
@@ -345,29 +346,12 @@ def _invalid(environment: str, unit: str, why: str, fix: str) -> NylError:
     return NylError(Code.APPROVAL_INVALID, message, fix, environment=environment, unit=unit)
 
 
-def _approval_warning(environment: str, unit: UnitReport) -> Diagnostic:
-    if WAITS_FOR_TIP in unit.detail:
-        return tip_warning(environment, f"unit {unit.unit} was not run: {unit.detail}", unit.unit)
-    message, fix = f"unit {unit.unit} waits for an approval: {unit.detail}", _approval_fix(environment, unit)
+def _approval_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
+    if stop.cause is Cause.NEWER_COMMIT:
+        return tip_warning(environment, Sentence(f"unit {unit.unit} was not run: ", unit.detail), unit.unit)
+    message = Sentence(f"unit {unit.unit} waits for an approval: ", unit.detail)
+    fix = execution_step(environment, unit.unit, stop, unit.shown_digest)
     return Diagnostic(Code.APPROVAL_MISSING, message, fix, Severity.WARNING, environment, unit.unit)
-
-
-def _approval_fix(environment: str, unit: UnitReport) -> str:
-    if OUTSIDE_PLAN in unit.detail and unit.change_digest is not None:
-        approve = approve_option(unit.unit, digest=unit.change_digest)
-        return f"review the reported plan, then run `nyl reconcile -e {environment} --unit {unit.unit} {approve}`"
-    if OUTSIDE_PLAN in unit.detail:
-        return new_plan_fix(environment)
-    policy, digest = unit.approval, unit.change_digest
-    options = approve_option(unit.unit, policy, digest)
-    if unit.forced:
-        options = reapply_options(unit.unit, unsafe=True, policy=policy, digest=digest)
-    run, plan = f"`nyl reconcile -e {environment} {options}`", f"`nyl plan -e {environment} --unit {unit.unit}`"
-    if digest is not None:
-        return f"review the change with {plan}, then run {run}"
-    if policy is not None and policy.bind is ApprovalBinding.PLAN:
-        return f"review the change and its digest with {plan}, then run {run}"
-    return f"review the unit, then run {run}"
 
 
 def _parse_object(printed: bytes) -> dict[str, Any]:

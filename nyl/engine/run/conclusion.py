@@ -1,8 +1,6 @@
 """Derive a run's transition and report from its ledger, resolutions and results."""
 
-import re
-import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, partial
 
 from msgspec import Struct
@@ -11,17 +9,20 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
 from nyl.engine.rules.attestations import needs_write, settle
+from nyl.engine.rules.conditions import with_rollback_fix
 from nyl.engine.rules.decision import DecisionStatus, without_sensitive_values
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
+from nyl.engine.rules.next_steps import with_source_options
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.agenda import (
     RunFacts,
@@ -44,7 +45,6 @@ from nyl.engine.run.unit_reports import (
     run_verdict,
     unit_order,
     why_not_started,
-    with_rollback_fix,
 )
 from nyl.state.model.commit_message import INTERRUPTED_AT
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState
@@ -191,7 +191,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             *self.prepared.notices,
             *rename_warnings(self.ledger, leaving),
             *((leaving_warning(self.facts.environment, leaving, snapshot.desired),) if leaving else ()),
-            *((stopped,) if stopped else ()),
+            *self._with_source([stopped] if stopped else []),
             *self._with_source(self._resolution_errors),
             *self._with_source(deletion_warnings(self.facts.environment, self.deletions)),
             *self.kinds.warnings,
@@ -215,13 +215,9 @@ class Conclusion(Struct, frozen=True, dict=True):
             graph=self.prepared.graph,
         )
 
-    def _with_source(self, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
-        """Repeat --source in the commands that continue this run. Without it, they would deploy another commit."""
-        source, command = self.prepared.source.override, f"`nyl reconcile -e {self.facts.environment}"
-        pattern = rf"{re.escape(command)}(?=[ `])(?![^`]*--source)[^`]*"
-        option = f" --source {shlex.quote(source)}" if source else ""
-        for each in diagnostics:
-            yield replace(each, fix=re.sub(pattern, lambda found: found[0] + option, each.fix))
+    def _with_source(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+        source = self.prepared.source
+        return with_source_options(diagnostics, self.facts.environment, source.override, worktree=bool(source.worktree))
 
     @property
     def _reported_details(self) -> dict[str, object]:
@@ -322,7 +318,11 @@ class Conclusion(Struct, frozen=True, dict=True):
         return Diagnostic(
             Code.RUN_STOPPED,
             f"--fail-fast stopped the run of {self.facts.environment} after {self.outcome.stopped_by}",
-            "fix the error and run `nyl reconcile` again to start the remaining units",
+            Sentence(
+                f"follow the fix for {self.outcome.stopped_by}; ",
+                command("reconcile", self.facts.environment),
+                " then starts the remaining units",
+            ),
             Severity.WARNING,
             self.facts.environment,
             self.outcome.stopped_by,

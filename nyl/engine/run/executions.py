@@ -17,7 +17,7 @@ from nyl.engine.rules.attempts import start_record, without_start
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.reviewed_plan import AllowedChange, allowed_change
+from nyl.engine.rules.permissions import Permission, allowed_change
 from nyl.engine.run.agenda import (
     Agenda,
     Ended,
@@ -50,7 +50,7 @@ class Executor(Protocol):
     """Executes one unit in its own slot. Called from one thread per slot."""
 
     def __call__(
-        self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: AllowedChange
+        self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: Permission
     ) -> Outcome:
         """Execute a unit if its planned change is allowed. `receipt` is its previous one. Never raises."""
 

@@ -17,13 +17,15 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.process.cancellation import CancellationToken, Job, WorkerPool
 from nyl.core.structs import replace
 from nyl.engine.model.events import OutputEnded, UnitOutput
+from nyl.engine.model.stops import Stop
 from nyl.engine.prepare.checkouts import RecordedUnit, RecordedUnits, SlotPool, UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.inputs import UnitContents, UnitInputs
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.rules.reviewed_plan import AllowedChange, ChangeLimit, LimitExceeded, limit_violation
+from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change
+from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.engine.run.claims import ClaimGuard
 from nyl.project.secrets import SecretsProvider
 from nyl.state.model.documents import DesiredUnit, InputRecord
@@ -299,14 +301,15 @@ def apply_within(
     policies: "PolicyCheck | None" = None,
 ) -> _Outcome | Failed | AwaitingApproval:
     """Call `apply` for a driver that does not confirm its plan. It gets the digest of a separately checked one."""
-    if not isinstance(allowed, ChangeLimit) and policies is None:
-        context.approved_digest = allowed
+    permission = as_permission(allowed)
+    if not permission.needs_plan and policies is None:
+        context.approved_digest = permission.approved_digest
         return apply()
     planned = plan()
     if isinstance(planned, Failed):
         return replace(planned, started=False)
-    if objection := _objection(allowed, planned, context, policies):
-        return objection if isinstance(objection, Failed) else LimitExceeded(planned.digest, objection, planned)
+    if objection := _objection(permission, planned, context, policies):
+        return objection if isinstance(objection, Failed) else _exceeded(objection, planned)
     if failed := reset_checkout(context):
         return replace(failed, started=False)
     context.approved_digest = planned.digest
@@ -418,7 +421,8 @@ def _apply_confirmed(
     """Call `apply` for a driver that submits its plan through `context.confirm`."""
     from nyl.units.execution import checked_plan
 
-    if allowed is None and policies is None:
+    permission = as_permission(allowed)
+    if not (permission.needs_plan or permission.approved_digest or policies):
         return apply()
     stops: list[LimitExceeded] = []
 
@@ -426,11 +430,11 @@ def _apply_confirmed(
         planned = checked_plan(unit, context, lambda: submitted)
         if isinstance(planned, Failed):
             return replace(planned, started=False)
-        violation = _objection(allowed, planned, context, policies)
-        if isinstance(violation, Failed) or not violation:
-            return violation or None
+        objection = _objection(permission, planned, context, policies)
+        if not isinstance(objection, Stop):
+            return objection
         described = checked_plan(unit, context, lambda: replace(submitted, text=text())) if text else planned
-        stops.append(LimitExceeded(planned.digest, violation, described if isinstance(described, Planned) else planned))
+        stops.append(_exceeded(objection, described if isinstance(described, Planned) else planned))
         return AwaitingApproval(planned.digest)
 
     context.check_plan = check
@@ -439,14 +443,15 @@ def _apply_confirmed(
 
 
 def _objection(
-    allowed: AllowedChange, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
-) -> Failed | str:
-    """Return the failure that stops a plan, or why it needs an approval, or "" if it may be applied."""
-    limit = allowed if isinstance(allowed, ChangeLimit) else ChangeLimit(approved=allowed)
-    verdict = policies.enforce(planned, context, limit.approved) if policies else ""
-    return (
-        verdict if isinstance(verdict, Failed) else "; ".join(filter(None, (limit_violation(limit, planned), verdict)))
-    )
+    permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
+) -> Failed | Stop | None:
+    """Return the failure or the stop that keeps a plan from being applied."""
+    results = policies.enforce(planned, context, waives=permission.waives_policies(planned)) if policies else ()
+    return results if isinstance(results, Failed) else check_change(planned, permission, results)
+
+
+def _exceeded(stop: Stop, planned: Planned) -> LimitExceeded:
+    return LimitExceeded(planned.digest, stop.text, replace(planned, document=None), stop.cause)
 
 
 def _root(folder: Path, relative: str) -> Path:

@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.rules.attempts import for_teardown
@@ -223,15 +224,17 @@ def leaving_warning(
     documents = [recorded[entry.unit] for entry in leaving if recorded and entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
     fix = (
-        "restore the units in source or in the unitSelector's labels if they should stay; "
-        "pass --fail-on-leaving to plan to make removals fail a pipeline"
+        f"restore the {'other ' if requested else ''}units in source or in the unitSelector's labels if they should "
+        "stay; pass --fail-on-leaving to plan to make removals fail a pipeline"
     )
     if requested:
-        finish = (
-            f"the teardown of {', '.join(requested)} was requested, so run `nyl reconcile -e {environment}` to finish "
-            "it if it is still pending"
+        run = command("reconcile", environment)
+        finish = Sentence(
+            f"the teardown of {', '.join(requested)} was requested, so run ",
+            run,
+            " to finish it if it is still pending",
         )
-        fix = finish if len(requested) == len(leaving) else f"{finish}; {fix.replace('the units', 'the other units')}"
+        fix = finish if len(requested) == len(leaving) else Clauses(finish, fix)
     names = ", ".join(f"{entry.unit} ({entry.why})" for entry in leaving)
     return Diagnostic(
         Code.PLAN_UNITS_LEAVING,
@@ -287,9 +290,10 @@ def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
     diagnostic = error.diagnostic
     if diagnostic.code is not Code.SOURCE_MISSING:
         return error
-    fix = (
-        f"run `nyl teardown -e {unit.environment} --unit {unit.name} --source <revision>` to tear the unit down with "
-        "another revision's files, or make the commit available again"
+    fix = Sentence(
+        "run ",
+        command("teardown", unit.environment, unit=unit.name, source="<revision>"),
+        " to tear the unit down with another revision's files, or make the commit available again",
     )
     return NylError(diagnostic.code, diagnostic.message, fix, environment=unit.environment, unit=unit.name)
 

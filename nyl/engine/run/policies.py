@@ -13,7 +13,7 @@ from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.policies import PolicyVersion, admission_error
-from nyl.engine.rules.policies import denial, policy_warnings, waiver_reason, with_waivers
+from nyl.engine.rules.policies import denial, policy_warnings, with_waivers
 from nyl.project.resources import Environment
 from nyl.units.admission import Admitted, admit_unit
 from nyl.units.commands.steps import arguments, interruption_reason, with_script_file
@@ -22,8 +22,6 @@ from nyl.units.outcomes import Failed, FailureCategory, Planned
 
 MAX_OUTPUT = 8000
 _TRUNCATED = "\n(output truncated)"
-_COPIED_DIGESTS = "NYL_COPIED_DIGESTS"
-"""Lists the units, as `ENV/UNIT`, whose approved digest CI copied from a plan. Such a digest waives nothing."""
 
 
 class PolicyCheck(Struct, frozen=True):
@@ -42,16 +40,15 @@ class PolicyCheck(Struct, frozen=True):
         """Check a plan that will not be applied. A policy without its credentials is skipped."""
         return self._run(planned, context, PolicyOutcome.SKIPPED)
 
-    def enforce(self, planned: Planned, context: UnitContext, approved_digest: str | None) -> Failed | str:
-        """Check the plan that is about to be applied. Return its failure, why it needs an approval, or ""."""
+    def enforce(self, planned: Planned, context: UnitContext, *, waives: bool) -> Failed | tuple[PolicyResult, ...]:
+        """Check the plan that is about to be applied. Return the results, unless a policy denies the plan."""
         if failed := self._run(planned, context, PolicyOutcome.FAIL):
             return failed
-        copied = self.invocation.workspace.environ.get(_COPIED_DIGESTS, "").split()
-        if planned.digest == approved_digest and f"{self.environment.name}/{self.unit}" not in copied:
+        if waives:
             self.results[self.unit] = with_waivers(self.results[self.unit])
         results = self.results[self.unit]
         context.warnings.extend(policy_warnings(self.environment.name, self.unit, results))
-        return denial(results) or waiver_reason(results)
+        return denial(results) or results
 
     def _run(self, planned: Planned, context: UnitContext, without_credentials: PolicyOutcome) -> Failed | None:
         """Run all policies. `context` is the unit's, whose masker knows the plan's sensitive values."""

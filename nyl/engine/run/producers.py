@@ -11,9 +11,11 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
+from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.model.stops import Awaited
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.prepare.units import CheckedUnit
@@ -71,6 +73,11 @@ class Unavailable(Struct, frozen=True):
     is_pending: bool = False
     """Whether a producer in another environment only has to run."""
 
+    @classmethod
+    def until_run(cls, producer: str, why: str) -> "Unavailable":
+        """Describe a producer that has yet to run."""
+        return cls(Clauses(Awaited(producer, why)))
+
 
 class UpstreamOutcome(Struct, frozen=True):
     """The outcome of an earlier environment in this invocation. `failure` applies to all its units."""
@@ -103,7 +110,7 @@ def recorded_producer_receipt(
     """
     receipt = observed.receipt if observed else None
     if desired is None or observed is None or receipt is None or desired.unit.uid is None:
-        return Unavailable(f"{address} has no receipt yet", is_pending=True)
+        return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
     if desired.lifecycle is LifecycleState.DELETING:
         return Unavailable(f"{address} is being deleted")
     if desired.lifecycle is not LifecycleState.HELD:

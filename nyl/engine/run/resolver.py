@@ -11,14 +11,15 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import REASON, Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.core.yaml.scalars import exceeded_limit
 from nyl.engine.model.references import dependents_of, substitute
 from nyl.engine.model.results import AttestationStatus
+from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, declared_inputs, recovery_policy, unchanged_completion
-from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.attempts import attempts_of
 from nyl.engine.rules.attestations import describe_unmet, document_reports, unmet_remedy
 from nyl.engine.rules.decision import (
@@ -26,6 +27,7 @@ from nyl.engine.rules.decision import (
     Decision,
     DecisionStatus,
     RunRules,
+    blocked,
     decide,
     decide_blocked,
     decide_kept,
@@ -41,6 +43,7 @@ from nyl.engine.rules.drift import drift_of
 from nyl.engine.rules.execution_key import with_dependency_keys, with_dependency_runs
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.run.producers import ProducerReceipt, Unavailable, dependencies_of
 from nyl.project.units import UnitAddress
@@ -61,14 +64,10 @@ Reviewer = Callable[[CheckedUnit, str, Mapping[str, Any]], ReviewDecision]
 IsOlder = Callable[[str, str], bool | None]
 """Returns whether the source has an older version of a unit than a recorded commit, or None if that is unknown."""
 
-_UNAVAILABLE_REASONS = {
-    DecisionStatus.CURRENT: "has no current receipt",
-    DecisionStatus.READY: "has no current receipt",
-    DecisionStatus.BLOCKED: "is blocked",
+_OBSTACLES = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
     DecisionStatus.HELD: "is held and has no receipt",
-    DecisionStatus.DRIFTED: "has no current receipt",
     DecisionStatus.AWAITING_APPROVAL: "waits for an approval",
 }
 
@@ -147,7 +146,7 @@ class Resolver:
         self.resolutions: dict[str, Resolution] = {}
         self.renew(order)
 
-    def approve(self, approved: Mapping[str, Authorization]) -> None:
+    def approve(self, approved: Mapping[str, Consent]) -> None:
         """Apply approvals and resolve the approved units again."""
         self._rules = replace(self._rules, approved=approved)
         self.renew(approved)
@@ -245,21 +244,23 @@ class Resolver:
         self._awaited[unit.name] = {
             need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
         }
-        missing = [producer.reason for producer in producers.values() if isinstance(producer, Unavailable)]
+        unavailable = [producer for producer in producers.values() if isinstance(producer, Unavailable)]
+        missing = Clauses(*(producer.reason for producer in unavailable))
         if unpromoted := self._promotions.missing_error(unit):
-            missing.append(f"a promoted value is missing: {unpromoted.diagnostic.fix}")
+            missing = Clauses(missing, Sentence("a promoted value is missing: ", unpromoted.diagnostic.fix))
         if self.ledger.is_held(unit.name):
             self.ledger.settle(unit.name, None)
             return self._resolve_held(unit, producers, missing)
-        fence = self._incarnation_conflict(unit)
-        if fence is not None:
-            return Resolution(Decision(DecisionStatus.BLOCKED, fence))
+        if fence := self._incarnation_conflict(unit):
+            return Resolution(blocked(Cause.FORMER_INCARNATION, fence))
+        observed = self.ledger.observed_of(unit.name)
         if unpromoted:
-            return Resolution(decide_blocked("; ".join(missing), self.ledger.observed_of(unit.name)), error=unpromoted)
+            return Resolution(decide_blocked(missing, observed, Cause.PROMOTION), error=unpromoted)
         if missing:
-            decision, commit = decide_blocked("; ".join(missing), self.ledger.observed_of(unit.name)), self._floor(unit)
+            cause = Cause.ATTESTATION if all(producer.warnings for producer in unavailable) else Cause.PRODUCER
+            commit = self._floor(unit)
             kept = commit if commit and self._skips(unit.name, commit, None) else None
-            return Resolution(decision, producers=producers, kept_commit=kept)
+            return Resolution(decide_blocked(missing, observed, cause), producers=producers, kept_commit=kept)
         resolution = self._resolve_available(unit, producers)
         return self._resolve_kept(unit, resolution) or self._apply_rules(unit, resolution)
 
@@ -286,12 +287,11 @@ class Resolver:
             return None
         skips = self._skips(unit.name, commit, resolution.key)
         if skips is None and resolution.status is DecisionStatus.READY and resolution.key is not None:
-            reason = (
-                f"it is forward-only, and the history of its receipt's commit {commit[:12]} was not found; fetch that "
-                f"commit, or run `nyl reconcile -e {self.ledger.snapshot.environment} --unit {unit.name} --reapply "
-                "--reason <text>`"
+            run = command("reconcile", self.ledger.snapshot.environment, unit=unit.name, reapply=True, reason=REASON)
+            lost = f"it is forward-only, and the history of its receipt's commit {commit[:12]} was not found"
+            return Resolution(
+                decide_blocked(Sentence(lost, "; fetch that commit, or run ", run), observed, Cause.ERROR)
             )
-            return Resolution(decide_blocked(reason, observed))
         if not skips:
             return None
         decision = decide_kept(resolution.decision, commit, observed, drift_of(observed, self.ledger.snapshot))
@@ -316,10 +316,11 @@ class Resolver:
             policy=unit.rendered.approval,
             replanned=ledger.replanned.get(name),
             repair=repair_of(observed),
+            has_plan=unit.reports_digest,
         )
         decision = permit(candidate, self._rules)
-        if name in ledger.exceeded:
-            decision = permit(replace(candidate, review=ReviewDecision(ledger.exceeded[name])), self._rules)
+        if stopped := ledger.stopped.get(name):
+            decision = permit(replace(candidate, review=ReviewDecision.of(stopped.stop)), self._rules)
         elif self._review and decision.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
             review = self._reviews.get((name, resolution.key)) or self._review(
                 unit, resolution.key, resolution.references
@@ -341,10 +342,10 @@ class Resolver:
         return None
 
     def _resolve_held(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable], missing: Sequence[str]
+        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable], missing: str
     ) -> Resolution:
         if missing:
-            return Resolution(Decision(DecisionStatus.HELD, "; ".join(missing)))
+            return Resolution(Decision(DecisionStatus.HELD, missing))
         free = self._resolve_available(unit, producers)
         waits = "a change is pending" if free.status is DecisionStatus.READY and free.key is not None else ""
         return replace(free, decision=Decision(DecisionStatus.HELD, waits), error=None)
@@ -356,7 +357,7 @@ class Resolver:
         if isinstance(found, NylError):
             # Cancellation is reported once for the run, not as an error of each unit.
             reported = None if found.diagnostic.code is Code.RUN_CANCELLED else found.about(unit=unit.name)
-            return Resolution(Decision(DecisionStatus.BLOCKED, found.diagnostic.message), error=reported)
+            return Resolution(blocked(Cause.ERROR, found.diagnostic.message), error=reported)
         self.ledger.settle(unit.name, found.key)
         observed, inspected = self.ledger.observed_of(unit.name), self.ledger.inspected.get(unit.name)
         if found.key is None:
@@ -369,7 +370,7 @@ class Resolver:
         decision = decide(found.key, version, observed, found.policy, inspected, attempted=attempted)
         decision = decide_rerun(decision, found.inputs, observed)
         if decision.status is DecisionStatus.READY and (error := _size_error(unit, found.spec)):
-            return Resolution(decide_blocked(error.diagnostic.message, observed), error=error)
+            return Resolution(decide_blocked(error.diagnostic.message, observed, Cause.ERROR), error=error)
         return Resolution(
             decision,
             found.key,
@@ -429,8 +430,12 @@ class Resolver:
         if decision.readable and observed is not None and observed.receipt is not None and provenance is not None:
             attestations = self.ledger.attestations.of(name)
             return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact, attestations)
-        again = decision.status is DecisionStatus.READY and (decision.drifted or decision.repaired or decision.forced)
-        return Unavailable(f"{name} {'must run again first' if again else _UNAVAILABLE_REASONS[decision.status]}")
+        if decision.status is DecisionStatus.READY and (decision.drifted or decision.repaired or decision.forced):
+            return Unavailable.until_run(name, "must run again first")
+        if decision.status in _OBSTACLES:
+            return Unavailable(f"{name} {_OBSTACLES[decision.status]}")
+        is_blocked = decision.status is DecisionStatus.BLOCKED
+        return Unavailable.until_run(name, "is blocked" if is_blocked else "has no current receipt")
 
 
 def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> NylError | None:
@@ -468,7 +473,7 @@ def _require_attestations(
         Diagnostic(
             Code.ATTESTATION_FAILING if report.status is AttestationStatus.FAIL else Code.ATTESTATION_PENDING,
             f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
-            f"{unmet_remedy(report, address, environment)}, then run `nyl reconcile -e {environment}`",
+            Sentence(unmet_remedy(report, address, environment), ", then run ", command("reconcile", environment)),
             Severity.WARNING,
             environment,
             consumer.name,

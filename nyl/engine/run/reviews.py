@@ -3,7 +3,7 @@
 The comparisons use a unit's own inputs: everything in its execution key except the values that its producers supply.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any
 
@@ -15,6 +15,7 @@ from nyl.core.pointers import get
 from nyl.core.structs import replace
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.checkouts import SlotPool, UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.environment import PreparedEnvironment, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
@@ -22,7 +23,6 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
 from nyl.engine.rules.ancestry import (
-    WAITS_FOR_TIP,
     Execution,
     PendingWork,
     TipUnits,
@@ -38,10 +38,10 @@ from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.execution_key import dependency_keys, execution_key, keyed_spec, with_dependency_keys
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_permitted
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedPlan,
-    ShownChanges,
     limit_teardown_to_shown,
     review_deletion,
     review_execution,
@@ -125,7 +125,6 @@ class NewerTip:
         self, invocation: Invocation, own: OwnInputs, ledger: Ledger, slots: SlotPool | None, commit: str
     ) -> None:
         self.commit = commit
-        self.executions: list[str] = []
         self._invocation = invocation
         self._own = own
         self._ledger = ledger
@@ -138,7 +137,6 @@ class NewerTip:
 
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the tip undoes any of this work. An invalid tip only limits the run."""
-        self.executions = executions
         try:
             tip = self._at(self._name, self.commit)
             declared = self._declarations(tip, teardowns)
@@ -167,13 +165,16 @@ class NewerTip:
     @property
     def deletion_refusal(self) -> str:
         """Why no unit may leave, or ""."""
-        return f"it {WAITS_FOR_TIP} {self.commit}, which is invalid" if self._error else ""
+        return self._waits("is invalid") if self._error else ""
 
     def destruction_refusal(self, unit: str) -> str:
         """Return why a unit must not delete or replace resources, or ""."""
         if self._error is None and self._differs(UnitAddress(unit, self._name)):
-            return f"it {WAITS_FOR_TIP} {self.commit}, which differs from {self._source} in this unit or its producers"
+            return self._waits(f"differs from {self._source} in this unit or its producers")
         return self.deletion_refusal
+
+    def _waits(self, because: str) -> str:
+        return f"it waits for the run of the newer commit {self.commit}, which {because}"
 
     def _load(self, name: str, commit: str) -> OwnInputs | None:
         """Prepare an environment at a commit, or return None if it is not declared there. Raises NylError."""
@@ -266,7 +267,7 @@ class Reviews(Struct, frozen=True):
     own: OwnInputs
     kinds: RecordedKinds
     plan: ReviewedPlan | None
-    shown: Mapping[str, ShownChanges] | None
+    shown: Mapping[str, Sequence[Consent]] | None
     tip: NewerTip | None
     observed: Callable[[str], ObservedUnit | None]
 
@@ -276,9 +277,9 @@ class Reviews(Struct, frozen=True):
         if Capability.PLAN not in unit.driver.capabilities(unit.rendered.spec):
             return review
         if self.shown is not None:
-            review = review.limited(shown=self.shown.get(unit.name, ShownChanges()))
+            review = review.limited_to(self.shown.get(unit.name, ()))
         if self.tip and (refusal := self.tip.destruction_refusal(unit.name)):
-            review = review.limited(destruction_refusal=refusal)
+            review = review.without_destruction(refusal)
         return review
 
     def deletion(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
@@ -292,9 +293,9 @@ class Reviews(Struct, frozen=True):
         if is_permitted(document) and not is_unconfirmed:
             return review
         if self.tip and self.tip.deletion_refusal:
-            return ReviewDecision(self.tip.deletion_refusal)
+            return ReviewDecision(self.tip.deletion_refusal, cause=Cause.NEWER_COMMIT)
         if self.shown is not None and effect is LeavingEffect.TEARDOWN:
-            return limit_teardown_to_shown(review, self.shown.get(name, ShownChanges()), reports_digest=digests)
+            return limit_teardown_to_shown(review, self.shown.get(name, ()), reports_digest=digests)
         return review
 
 
@@ -312,6 +313,21 @@ def own_inputs(
     complete = (cached_completions if slots is None else completions)(prepared.name, prepared.rendered.source_project)
     inputs = _key_inputs(invocation, prepared, slots, {} if fingerprints is None else fingerprints)
     return OwnInputs(prepared, invocation.workspace.objects, inputs, complete, promotions)
+
+
+def limit_work(
+    own: OwnInputs,
+    resolver: Resolver,
+    lifecycle: LifecycleWork,
+    tip: NewerTip | None,
+    shown: Mapping[str, Sequence[Consent]] | None = None,
+) -> None:
+    """Limit a run, or the plan of one, to work that was reviewed and is still wanted."""
+    plan = lifecycle.permissions.plan
+    if tip or plan or shown is not None:
+        reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, lambda name: resolver.ledger.observed_of(name))
+        resolver.review_with(reviews.execution)
+        lifecycle.review = reviews.deletion
 
 
 def check_tip(

@@ -20,9 +20,8 @@ from nyl.core import faults
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.structs import replace
 from nyl.engine.model.events import Listener, UnitEnded, UnitStarted, WaveStarted
-from nyl.engine.rules.reviewed_plan import LimitExceeded
+from nyl.engine.rules.permissions import LimitExceeded
 from nyl.engine.run.agenda import Agenda, AnyOutcome, Ended, RunFacts, RunOutcome, Started, approvals_of
 from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint
@@ -348,9 +347,7 @@ class Scheduler:
         self._undo_start(name, agenda)
         agenda.ledger.replanned[name] = outcome.digest
         if isinstance(outcome, LimitExceeded):
-            agenda.ledger.exceeded[name] = outcome.reason
-            if outcome.planned is not None:
-                agenda.ledger.stopped_plans[name] = replace(outcome.planned, document=None)
+            agenda.ledger.stopped[name] = outcome
 
     def _record_result(self, ended: Ended, agenda: Agenda) -> None:
         if isinstance(ended.outcome, AwaitingApproval):

@@ -27,7 +27,7 @@ from nyl.engine.run.leaving import find_leaving, recorded_before
 from nyl.engine.run.producers import ForeignProducers, UpstreamOutcome
 from nyl.engine.run.removal_checks import check_removals
 from nyl.engine.run.resolver import Resolution, Resolver
-from nyl.engine.run.reviews import OwnInputs, check_tip, own_inputs
+from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
 from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.engine.run.teardowns import LifecycleWork, kinds_of, lifecycle_work
@@ -48,8 +48,6 @@ class Survey(Struct, frozen=True):
     leaving: tuple[Leaving, ...]
     deletions: Deletions
     warnings: tuple[Diagnostic, ...] = ()
-    destruction_refusals: Mapping[str, str] = {}
-    """By unit, why a newer commit keeps it from deleting or replacing resources, or ""."""
 
     @property
     def promotions(self) -> Promotions:
@@ -177,18 +175,21 @@ def finish_survey(
     start: SurveyStart,
     preceding: Mapping[str, UpstreamOutcome] | None,
     only: frozenset[str] | None,
+    reapplied: frozenset[str] = frozenset(),
 ) -> Survey:
-    """Do the rest of `survey_environment`."""
+    """Do the rest of `survey_environment`. The `reapplied` units run even if they are current."""
     workspace, own, snapshot, slots = invocation.workspace, start.own, start.snapshot, start.slots
     prepared, planning = own.prepared, start.planning
     facts = RunFacts.preview(prepared.name, prepared.source, snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(allow_teardown=planning), kinds_of(prepared.units))
-    rules = RunRules(drift_repair=prepared.environment.drift_repair, repairs=planning, local=workspace.is_local)
+    rules = RunRules(
+        drift_repair=prepared.environment.drift_repair, reapplied=reapplied, repairs=planning, local=workspace.is_local
+    )
     resolver = resolve_environment(
         invocation, prepared, snapshot, lifecycle, rules=rules, slots=slots, preceding=preceding, own=own
     )
     tip = check_tip(invocation, own, resolver, lifecycle, slots, only) if planning else None
-    refusals = {name: tip.destruction_refusal(name) for name in tip.executions} if tip else {}
+    limit_work(own, resolver, lifecycle, tip)
     ledger = resolver.ledger
     recorded = recorded_before(ledger, lifecycle.settlement)
     lifecycle.agenda(ledger).preview()
@@ -203,7 +204,6 @@ def finish_survey(
         leaving,
         deletions,
         (*start.warnings, *lifecycle.kinds.warnings, *(tip.warnings if tip else ())),
-        refusals,
     )
 
 

@@ -8,18 +8,27 @@ from msgspec import Struct, field
 
 from nyl.core.exits import Exit
 from nyl.core.masking import combined_masker
+from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.holds import HeldDeclaration, effective_policy, held_detail, repair_of, with_pending
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_permitted
-from nyl.engine.rules.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus, how_to_keep
+from nyl.engine.rules.teardown import (
+    READY_OR_UNAPPROVED,
+    TeardownDecision,
+    TeardownStatus,
+    how_to_keep,
+    queued_deletions,
+    teardown_trigger,
+)
 from nyl.engine.run.agenda import RunOutcome
 from nyl.engine.run.dependents import are_local
 from nyl.engine.run.leaving import Settlement, TeardownRecord, is_tombstone, remaining_resources
-from nyl.engine.run.unit_reports import finished_report, imported_report, with_stopped_plan
+from nyl.engine.run.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
@@ -159,10 +168,13 @@ class Deletions(Struct, frozen=True, dict=True):
     def _result(self, name: str, unstarted: str) -> UnitReport:
         ended, decision, document = self.outcome.ended.get(name), self._decision(name), self._document(name)
         if ended is not None:
-            report = finished_report(ended, ended.started.document.unit.kind)
+            recovers = decision.status is not TeardownStatus.UNCERTAIN
+            report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
             if isinstance(ended.outcome, Removed):
                 report = replace(report, detail=ended.error or ended.outcome.incomplete)
-            return replace(report, retryable=True) if name in self.failed_before_start else report
+            if report.stop is not None and name in self.failed_before_start:
+                report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=Grant()))
+            return report
         if name in self.record.unused:
             return UnitReport(name, document.unit.kind, Result.REMOVED, detail=_NEVER_RAN)
         verdict = _STUCK[decision.status][0] if decision.status in _STUCK else _pending(document)
@@ -175,6 +187,8 @@ class Deletions(Struct, frozen=True, dict=True):
             retryable=condition[1],
             exit=self._exit(name, decision),
         )
+        if ready and unstarted:
+            report = replace(report, stop=Stop(Cause.RUN_STOPPED, unstarted, Grant()))
         return with_stopped_plan(report, self.ledger)
 
     def _exit(self, name: str, decision: TeardownDecision) -> Exit | None:
@@ -214,10 +228,11 @@ class Deletions(Struct, frozen=True, dict=True):
         """Report a unit that has left since the last run."""
         torn_down = self.record.effects[name] is LeavingEffect.TEARDOWN
         effect = "it would be torn down" if torn_down else "its resources would be kept"
-        why = f"left the ownership set ({leaving.why})" if leaving else "changed its kind"
+        why = leaving.why.phrase if leaving else "changed its kind"
         observed = self.observed_of(name)
         condition = observed.condition if observed else None
-        verdict, detail = UnitState.PENDING_TEARDOWN, f"{why}; {effect}"
+        verdict = UnitState.PENDING_TEARDOWN
+        detail: str = Clauses(why, effect)
         if condition is not None and is_uncertain(observed):
             verdict, detail = UnitState.UNCERTAIN, condition.reason
         return replace(self.recorded_report(name, verdict, detail), receipt=_receipt(observed))
@@ -228,7 +243,20 @@ class Deletions(Struct, frozen=True, dict=True):
         kind = document.unit.kind if document else self.kind_of(name)
         tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN
         command = _teardown_command(document) if document and tears_down and name not in self.record.unused else ""
-        return UnitReport(name, kind, verdict, detail=detail, run=self.run_of(name), teardown_command=command)
+        run, stop = self.run_of(name), self._stop(name, verdict)
+        return UnitReport(name, kind, verdict, detail=detail, run=run, teardown_command=command, stop=stop)
+
+    def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
+        decision, observed = self.record.decisions.get(name), self.observed_of(name)
+        if verdict is UnitState.RUNNING:
+            return None
+        if decision is None:
+            return Stop(Cause.HELD) if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
+        if decision.stop is not None or observed is None or isinstance(verdict, Action):
+            return decision.stop
+        if observed.condition is not None and verdict is UnitState.UNCERTAIN:
+            return condition_stop(observed.condition, recovers=True)
+        return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason) if observed.teardown else None
 
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
@@ -278,7 +306,11 @@ class Deletions(Struct, frozen=True, dict=True):
 
 def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the actions of a reconcile with --allow-teardown, in teardown order."""
-    return {name: _deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    rows = {name: _deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    for name in queued_deletions(deletions.record.decisions) & rows.keys():
+        if rows[name].cause is Cause.LEAVING_CONSUMER:  # the same run deletes the consumer first
+            rows[name] = replace(rows[name], stop=None)
+    return rows
 
 
 def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
@@ -318,9 +350,14 @@ def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitR
         detail = f"{decision.status.value}, waits for an operator: {detail}"
     if name in record.unused:
         detail = _NEVER_RAN
-    if deletions.overrides_declaration(name) and how_to_keep(document) not in detail:
-        detail = "; ".join(filter(None, (detail, how_to_keep(document))))
-    return replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
+    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
+        detail = Clauses(detail, how_to_keep(document))
+    report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
+    # A plan looks past --allow-teardown, but its cause is that of a reconcile without the option.
+    grant = decision.grant
+    if grant is not None and grant.teardown and report.cause is not Cause.TEARDOWN_WAIT:
+        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
+    return report
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
@@ -328,24 +365,30 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
     used = decision.status is TeardownStatus.HAS_DEPENDENTS
     if not used and decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY):
         return ""
+    if decision.cause is Cause.NEWER_COMMIT:
+        return ""
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
     resumes = is_in_progress(document) and repair_of(observed) is None
     overrides = used and are_local(decision.others)
-    options = [
-        *([] if is_permitted(document) else ["--allow-teardown"]),
-        *(["--allow-dependents"] if overrides else []),
-        *(["--allow-incomplete"] if document.readiness and not is_in_progress(document) else []),
-        *([approve_option(document.unit.name, policy)] if policy and not resumes else []),
-    ]
+    allow = [] if is_permitted(document) else ["--allow-teardown"]
+    approve = [approve_option(document.unit.name, policy)] if policy and not resumes else []
+    overriding = ["--allow-dependents"] if overrides else []
+    if document.readiness and not is_in_progress(document):
+        overriding.append("--allow-incomplete")
     why = f", because it is {decision.reason}" if overrides else ""
     if document.readiness:
         why += f", because {'; '.join(document.readiness)}"
     if used and not overrides:
         why += f"; starts once it is no longer {decision.reason}"
-    return f"needs {' and '.join(options)}{why}" if options else ""
+    options = " and ".join([*allow, *overriding, *approve])
+    in_workflow = " and ".join(["an approval", *overriding] if allow or approve else overriding)
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), why) if options else ""
 
 
 def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:
     if leaving is not None:
-        return f"left the ownership set ({leaving.why})"
-    return f"deleted ({document.deletion.reason})" if document.deletion else ""
+        return Clauses(leaving.why.phrase)
+    if document.deletion is None:
+        return ""
+    reason = document.deletion.reason
+    return Clauses(replace(teardown_trigger(reason), text=f"deleted ({reason})"))

@@ -4,24 +4,24 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving, LeavingEffect
-from nyl.engine.rules.ancestry import WAITS_FOR_TIP, tip_warning
-from nyl.engine.rules.approvals import approve_option
+from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.attempts import attempts_of, is_unproven
 from nyl.engine.rules.claims import is_owned_by
-from nyl.engine.rules.holds import effective_policy
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted, successor_of
-from nyl.engine.rules.reviewed_plan import OUTSIDE_PLAN
+from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted
+from nyl.engine.rules.next_steps import DIGEST, teardown_step
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus, how_to_keep
 from nyl.engine.run.dependents import are_local, dependents_fix
 from nyl.engine.run.leaving import is_tombstone
 from nyl.engine.run.teardown_reports import Deletions
 from nyl.engine.run.twins import moved_warning
-from nyl.project.templating.units import approval_policy
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, ObservedUnit
+from nyl.units.outcomes import Failed, FailureCategory
 
 _WAITS = {
     TeardownStatus.UNPERMITTED: Code.TEARDOWN_PENDING,
@@ -34,17 +34,21 @@ _WAITS = {
 }
 
 
-def deletion_warnings(environment: str, deletions: Deletions) -> tuple[Diagnostic, ...]:
+def deletion_warnings(
+    environment: str, deletions: Deletions, request: CommandLine | None = None
+) -> tuple[Diagnostic, ...]:
     """Return a run's warnings about pending deletions, in teardown order, and about remaining resources."""
-    return (*waiting_warnings(environment, deletions), *_left_behind(environment, deletions))
+    return (*waiting_warnings(environment, deletions, request), *_left_behind(environment, deletions))
 
 
-def waiting_warnings(environment: str, deletions: Deletions, command: str = "") -> tuple[Diagnostic, ...]:
+def waiting_warnings(
+    environment: str, deletions: Deletions, request: CommandLine | None = None
+) -> tuple[Diagnostic, ...]:
     """Return the diagnostics of pending deletions, which can be derived from the state alone.
 
-    A preview records no request that a reconcile could continue, so it passes the `command` that takes approvals.
+    `request` is the `nyl teardown` command to repeat, if a reconcile would not continue the same teardown.
     """
-    return tuple(_waiting_units(environment, deletions, command))
+    return tuple(_waiting_units(environment, deletions, request))
 
 
 def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
@@ -55,18 +59,17 @@ def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diag
 def with_rename_fixes(
     ledger: Ledger, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
 ) -> tuple[Diagnostic, ...]:
-    """Give the consequences of a probable rename the fix of its NYL-UNIT-MOVED, so that no other fix competes."""
-    found, fixes = list(diagnostics), list[str]()
+    """Refer the consequences of a probable rename to its NYL-UNIT-MOVED, so that no other fix competes."""
+    found, explained = list(diagnostics), 0
+    fix = f"follow the fix of {Code.UNIT_MOVED.value}"
     for entry in leaving:
         for moved in rename_warnings(ledger, [entry]):
-            fixes.append(moved.fix)
+            explained += 1
             # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
             if ledger.provenance_of(str(moved.unit)) is None:
-                found = [replace(each, fix=moved.fix) if _follows(each, entry.unit, moved) else each for each in found]
-    if fixes and len(fixes) == len(leaving):
-        found = [
-            replace(each, fix="; ".join(fixes)) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found
-        ]
+                found = [replace(each, fix=fix) if _follows(each, entry.unit, moved) else each for each in found]
+    if explained == len(leaving):
+        found = [replace(each, fix=fix) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
     return tuple(found)
 
 
@@ -100,7 +103,7 @@ def _kind_changed(environment: str, document: DesiredUnit, kind: Kind) -> Diagno
         Code.UNIT_KIND_CHANGE,
         f"unit {unit.name} of {environment} changed its kind; the previous {unit.kind} was removed from the state, "
         f"and the next run creates the {kind[1]}",
-        f"run `nyl reconcile -e {environment}` again",
+        Sentence("run ", command("reconcile", environment), " again"),
         Severity.WARNING,
         environment,
         unit.name,
@@ -130,7 +133,7 @@ def _incomplete(environment: str, unit: str, leftovers: str) -> Diagnostic:
     )
 
 
-def _waiting_units(environment: str, deletions: Deletions, command: str) -> Iterator[Diagnostic]:
+def _waiting_units(environment: str, deletions: Deletions, request: CommandLine | None) -> Iterator[Diagnostic]:
     record, ended = deletions.record, deletions.outcome.ended
     for name, decision in record.decisions.items():
         document = record.documents[name]
@@ -138,92 +141,96 @@ def _waiting_units(environment: str, deletions: Deletions, command: str) -> Iter
             yield from record.errors[name].about(environment=environment, unit=name).diagnostics
         if _changed_kind(document) and name not in deletions.ledger.dropped:
             yield _kind_change(environment, name, document)
-        if decision.status in _WAITS and name not in ended:
-            warning = _waits(environment, name, document, decision)
-            yield replace(warning, fix=_specific_fix(deletions, name, command) or warning.fix)
+        if decision.stop is not None and decision.status in _WAITS and name not in ended:
+            yield _waits(deletions, document, decision.stop, request)
         if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
             yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
         elif failure:
-            yield _not_started(environment, document, deletions.ledger.observed_of(name), failure.message)
+            yield _not_started(environment, document, failure)
         if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
             yield from _script_warnings(document, deletions.observed_of(name))
         if deletions.overrides_declaration(name):
             yield _still_declared(environment, document)
 
 
-def _specific_fix(deletions: Deletions, unit: str, command: str) -> str:
-    decision = deletions.record.decisions[unit]
-    if decision.status is TeardownStatus.HAS_DEPENDENTS:
-        return _consumers_fix(deletions, unit, decision.others)
-    if command and decision.status is TeardownStatus.UNAPPROVED:
-        return f"review this plan, then run `{command} {_approving(unit, decision)}`"
-    return ""
-
-
 def _kind_change(environment: str, unit: str, document: DesiredUnit) -> Diagnostic:
-    held, begun = document.lifecycle is LifecycleState.HELD, is_in_progress(document)
-    first = f"lift its hold with `nyl resume -e {environment} --unit {unit}`, and then " if held else ""
-    ways = (
-        f"finish its teardown; run `nyl status -e {environment}` for details"
-        if begun
-        else f"run `nyl state forget -e {environment} --unit {unit}` and reconcile again to keep the resources (for "
-        "example, from Terraform to OpenTofu), restore the old kind in source, or pass --allow-teardown to nyl "
-        "reconcile to destroy them"
-    )
-    return Diagnostic(
-        Code.UNIT_KIND_CHANGE,
-        f"unit {unit} of {environment} changed its kind; the previous {document.unit.kind} "
-        + ("is held" if held else "must be deleted before the new kind can start"),
-        f"{first}{ways}",
-        Severity.WARNING,
-        environment,
-        unit,
-    )
+    state = "must be deleted before the new kind can start"
+    if document.lifecycle is LifecycleState.HELD:
+        state, fix = "is held", Sentence("lift its hold with ", command("resume", environment, unit=unit))
+    elif is_in_progress(document):
+        fix = Sentence("finish its teardown; run ", command("status", environment), " for details")
+    else:
+        fix = Sentence(
+            "to keep the resources (for example, from Terraform to OpenTofu), run ",
+            command("state forget", environment, unit=unit),
+            " and reconcile again; to undo the change, restore the old kind in source",
+        )
+    message = f"unit {unit} of {environment} changed its kind; the previous {document.unit.kind} {state}"
+    return Diagnostic(Code.UNIT_KIND_CHANGE, message, fix, Severity.WARNING, environment, unit)
 
 
-def _waits(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
-    if WAITS_FOR_TIP in decision.reason:
-        return tip_warning(environment, f"unit {unit} stays in {environment}: {decision.reason}", unit)
-    message, fix = {
-        TeardownStatus.UNPERMITTED: _unpermitted,
-        TeardownStatus.UNREQUESTED: _unrequested,
-        TeardownStatus.UNAPPROVED: _unapproved,
-        TeardownStatus.BEHIND: _behind,
-        TeardownStatus.WAITING: _waiting,
-        TeardownStatus.HAS_DEPENDENTS: _has_dependents,
-        TeardownStatus.UNREADY: _unready,
-    }[decision.status](environment, unit, document, decision)
+def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: CommandLine | None) -> Diagnostic:
+    environment, unit = deletions.ledger.snapshot.environment, document.unit.name
+    decision = deletions.record.decisions[unit]
+    match stop.cause:
+        case Cause.NEWER_COMMIT:
+            return tip_warning(environment, Sentence(f"unit {unit} stays in {environment}: ", stop.text), unit)
+        case Cause.TEARDOWN_NOT_ALLOWED:
+            message, fix = _unpermitted(environment, unit, document, stop)
+        case Cause.SHARED_RESOURCES | Cause.NEVER_SUCCEEDED:
+            message, fix = _unrequested(environment, unit, stop)
+        case Cause.LEAVING_CONSUMER:
+            message, fix = _behind(environment, unit, document, decision)
+        case Cause.TEARDOWN_WAIT:
+            message, fix = _waiting(environment, unit, document, decision)
+        case Cause.IN_USE:
+            message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
+            fix = _consumers_fix(deletions, unit, decision.others)
+        case Cause.INCOMPLETE_TEARDOWN:
+            message, fix = _unready(environment, unit, document)
+        case _:
+            message = _unapproved(environment, unit, stop)
+            stopped = deletions.ledger.stopped.get(unit)
+            shown = stopped.digest if stopped and stopped.planned else None
+            fix = teardown_step(environment, unit, stop, shown, request)
     return Diagnostic(_WAITS[decision.status], message, fix, Severity.WARNING, environment, unit)
 
 
-def _unpermitted(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
-    forget = f"let it go without a teardown with `nyl state forget -e {environment} --unit {unit}`"
-    unapproved = f", and {decision.reason}" if decision.reason else ""
-    options = "--allow-teardown" + (f" {_approving(unit, decision)}" if unapproved else "")
-    tear_down = f"run `nyl reconcile -e {environment} {options}` to tear it down"
-    if _changed_kind(document):
-        why, fix = "changed its kind", f"restore its former kind to keep it, {forget}, or {tear_down}"
+def _unpermitted(environment: str, unit: str, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
+    tear_down = Sentence(teardown_step(environment, unit, stop), " to tear it down")
+    if _changed_kind(document):  # NYL-UNIT-KIND-CHANGE says how to keep the resources
+        why, fix = "changed its kind", tear_down
     else:
-        why, fix = "left the ownership set", f"{tear_down}, restore it in source to keep it, or {forget}"
-    return f"unit {unit} of {environment} {why}; its teardown waits for --allow-teardown{unapproved}", fix
+        why = "left the ownership set"
+        fix = Sentence(tear_down, ", restore it in source to keep it, or ", _forget(environment, unit))
+    option = Phrase("--allow-teardown", in_workflow="an approval")
+    waits = f"unit {unit} of {environment} {why}; its teardown waits for "
+    return Sentence(waits, option, stop.text and ", and ", stop.text), fix
 
 
-def _unrequested(environment: str, unit: str, document: DesiredUnit, _: TeardownDecision) -> tuple[str, str]:
-    target = f"-e {environment} --unit {unit}"
-    skipped = f"unit {unit} of {environment} is not torn down, even with --allow-teardown, because"
-    forget = f"let it go without a teardown with `nyl state forget {target}`"
-    tear_down = f"`nyl teardown {target}`"
-    if policy := approval_policy(document.resolved_spec):
-        tear_down = f"`nyl teardown {target} {approve_option(unit, policy)}`"
-    if successor := successor_of(document):
+def _forget(environment: str, unit: str) -> str:
+    return Sentence("let it go without a teardown with ", command("state forget", environment, unit=unit))
+
+
+def _unrequested(environment: str, unit: str, stop: Stop) -> tuple[str, str]:
+    option = Phrase("--allow-teardown", in_workflow="an approval")
+    skipped = Sentence(f"unit {unit} of {environment} is not torn down, even with ", option, ", because ")
+    tear_down = command("teardown", environment, unit=unit)
+    if stop.cause is Cause.SHARED_RESOURCES:
         return (
-            f"{skipped} unit {successor} appears to manage the same resources",
-            f"{forget}; if the two units are unrelated, run {tear_down}",
+            Sentence(skipped, "unit ", stop.text),
+            Sentence(_forget(environment, unit), "; if the two units are unrelated, run ", tear_down),
         )
     return (
-        f"{skipped} its spec never succeeded, and may name resources that are not its own",
-        f"check what it would delete with `nyl plan --teardown {target}`; if the unit created that, run {tear_down}; "
-        f"otherwise {forget}",
+        Sentence(skipped, "its spec never succeeded, and may name resources that are not its own"),
+        Sentence(
+            "check what it would delete with ",
+            command("plan", environment, teardown=True, unit=unit),
+            "; if the unit created that, run ",
+            tear_down,
+            "; otherwise ",
+            _forget(environment, unit),
+        ),
     )
 
 
@@ -255,44 +262,34 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> It
 
 
 def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[str]) -> str:
-    """Return the fix for a teardown that a declared or decommissioned unit stops, or ""."""
+    """Return the fix for a teardown that remaining units stop."""
     environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
+    fix = dependents_fix(environment, unit, users)
     if unit in deletions.record.overridable:
-        return f"{dependents_fix(environment, unit, users)}, or pass --allow-dependents to tear it down anyway"
-    if not are_local(users):
-        return ""
-    for user in users:
+        return Sentence(fix, ", or pass --allow-dependents to tear it down anyway")
+    for user in users if are_local(users) else ():
         if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
-            return (
+            return Sentence(
                 f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; to tear it down "
-                f"anyway, run `nyl teardown -e {environment} --all --allow-dependents`"
+                "anyway, run ",
+                command("teardown", environment, all=True, allow_dependents=True),
             )
         document = deletions.ledger.desired_of(user)
         if document is not None and not is_tombstone(document):
-            return (
-                f"deploy {user} without {unit} first (`nyl status -e {environment}` shows what it waits for), and the "
-                f"same `nyl reconcile -e {environment} --allow-teardown` tears {unit} down; or pass "
-                "--allow-dependents to tear it down anyway"
+            return Sentence(
+                f"deploy {user} without {unit} first (",
+                command("status", environment),
+                " shows what it waits for), and the same ",
+                command("reconcile", environment, allow_teardown=True),
+                f" tears {unit} down; or pass --allow-dependents to tear it down anyway",
             )
-    return ""
+    return fix
 
 
-def _approving(unit: str, decision: TeardownDecision) -> str:
-    return approve_option(unit, decision.policy, decision.digest)
-
-
-def _unapproved(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
-    allow = "" if is_permitted(document) else " --allow-teardown"
-    if OUTSIDE_PLAN in decision.reason:
-        approve = f" {_approving(unit, decision)}" if decision.digest else ""
-        plan = "the reported plan" if decision.digest else f"it with `nyl plan -e {environment}`"
-        fix = f"review {plan}, then run `nyl reconcile -e {environment} --leaving --allow-teardown-of {unit}{approve}`"
-        return f"the deletion of unit {unit} of {environment} is {decision.reason}", fix
-    return (
-        f"the teardown of unit {unit} of {environment} waits for an approval: {decision.reason}",
-        f"review it with `nyl plan -e {environment}`, then run `nyl reconcile -e {environment}{allow} "
-        f"{_approving(unit, decision)}`",
-    )
+def _unapproved(environment: str, unit: str, stop: Stop) -> str:
+    if stop.cause in (Cause.OUTSIDE_PLAN, Cause.UNSEEN):
+        return Sentence(f"the deletion of unit {unit} of {environment} is ", stop.text)
+    return Sentence(f"the teardown of unit {unit} of {environment} waits for an approval: ", stop.text)
 
 
 def _behind(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
@@ -301,28 +298,32 @@ def _behind(environment: str, unit: str, document: DesiredUnit, decision: Teardo
     others = ", ".join(decision.others)
     return (
         f"unit {unit} of {environment} is being deleted; {what} until its dependents are removed: {others}",
-        f"finish deleting {others} first; run `nyl status -e {environment}` for details",
+        Sentence(f"finish deleting {others} first; run ", command("status", environment), " for details"),
     )
 
 
 def _waiting(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
-    others, allow = ", ".join(decision.others), "" if is_permitted(document) else " --allow-teardown"
-    confirm = " ".join(f"--unit {name}" for name in decision.others)
     return (
-        f"unit {unit} of {environment} waits for the teardown of {others}, which is still in progress",
-        f"run `nyl reconcile -e {environment}{allow}` once the wait is over, or confirm the removal with "
-        f"`nyl teardown -e {environment} {confirm} --confirm-removed`",
+        f"unit {unit} of {environment} waits for the teardown of {', '.join(decision.others)}, which is still in "
+        "progress",
+        Sentence(
+            "run ",
+            _continuing(environment, document),
+            " once the wait is over, or confirm the removal with ",
+            command("teardown", environment, unit=decision.others, confirm_removed=True),
+        ),
     )
 
 
-def _has_dependents(environment: str, unit: str, _: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
-    return (
-        f"unit {unit} of {environment} is not torn down, because it is still used by {', '.join(decision.others)}",
-        dependents_fix(environment, unit, decision.others),
-    )
+def _continuing(environment: str, document: DesiredUnit) -> CommandLine:
+    """Return the command that tries a unit's teardown again. It approves nothing."""
+    if is_permitted(document):
+        return command("reconcile", environment)
+    unit = document.unit.name
+    return replace(command("reconcile", environment, allow_teardown_of=unit), digests=(f"{unit}={DIGEST}",))
 
 
-def _unready(environment: str, unit: str, document: DesiredUnit, _: TeardownDecision) -> tuple[str, str]:
+def _unready(environment: str, unit: str, document: DesiredUnit) -> tuple[str, str]:
     return (
         f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: "
         f"{'; '.join(document.readiness)}",
@@ -331,33 +332,29 @@ def _unready(environment: str, unit: str, document: DesiredUnit, _: TeardownDeci
     )
 
 
-def _not_started(environment: str, document: DesiredUnit, observed: ObservedUnit | None, error: str) -> Diagnostic:
+def _not_started(environment: str, document: DesiredUnit, failure: Failed) -> Diagnostic:
     from nyl.units.remedies import remedy
 
-    unit, policy = document.unit.name, effective_policy(approval_policy(document.resolved_spec), observed)
-    allow = "" if is_permitted(document) else " --allow-teardown"
-    approve = f" {approve_option(unit, policy)}" if policy else ""
-    cancel = f"run {abandon_command(document.unit)}" if is_permitted(document) else "restore the unit in source"
-    return Diagnostic(
-        Code.UNIT_FAILED,
-        f"the teardown of unit {unit} failed before it destroyed anything, and is still pending: {error}",
-        f"{remedy(error)}, then run `nyl reconcile -e {environment}{allow}{approve}`; the teardown uses the files of "
-        f"commit {document.source_commit[:12]}, so to change them, commit the change and run `nyl teardown -e "
-        f"{environment} --unit {unit} --source <revision>{approve}`; to cancel the teardown, "
-        f"{cancel}; to stop managing the resources, run `nyl state forget -e {environment} --unit {unit}`",
-        Severity.WARNING,
-        environment,
-        unit,
-    )
+    unit = document.unit.name
+    fix = Sentence(remedy(failure.message, failure.category), ", then run ", _continuing(environment, document))
+    if failure.category is FailureCategory.EXECUTION:  # the tool failed, perhaps because of the unit's files
+        fix = Sentence(
+            fix,
+            f"; the teardown uses the files of commit {document.source_commit[:12]}, so if the error is in them, "
+            "commit the correction and run ",
+            command("teardown", environment, unit=unit, source="HEAD"),
+        )
+    message = f"the teardown of unit {unit} failed before it destroyed anything, and is still pending: "
+    return Diagnostic(Code.UNIT_FAILED, Sentence(message, failure.message), fix, Severity.WARNING, environment, unit)
 
 
 def _denied(environment: str, unit: str, document: DesiredUnit | None, error: str) -> Diagnostic:
     fix = "to tear the unit down, change the policy in a separate commit first"
     if document is not None and document.deletion is not None:
-        cancel = f"run {abandon_command(document.unit)}" if is_permitted(document) else "restore it in source"
-        forget = f"to stop managing its resources, run `nyl state forget -e {environment} --unit {unit}`"
-        fix = f"to keep the unit, {cancel}; {forget}; {fix}"
-    message = f"the teardown of unit {unit} destroyed nothing: {error}"
+        cancel = Sentence("run ", abandon_command(document.unit)) if is_permitted(document) else "restore it in source"
+        forget = command("state forget", environment, unit=unit)
+        fix = Sentence("to keep the unit, ", cancel, "; to stop managing its resources, run ", forget, f"; {fix}")
+    message = Sentence(f"the teardown of unit {unit} destroyed nothing: ", error)
     return Diagnostic(Code.POLICY_DENIED, message, fix, Severity.WARNING, environment, unit)
 
 
@@ -366,7 +363,7 @@ def _still_declared(environment: str, document: DesiredUnit) -> Diagnostic:
     return Diagnostic(
         Code.TEARDOWN_CONTINUES,
         f"unit {unit} of {environment} is declared, but its teardown {cause} and continues without --allow-teardown",
-        f"{how_to_keep(document)}; otherwise let the teardown finish",
+        Sentence(how_to_keep(document), "; otherwise let the teardown finish"),
         Severity.WARNING,
         environment,
         unit,

@@ -11,7 +11,6 @@ from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.checkouts import RecordedUnit
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.attempts import is_unproven, may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
@@ -25,7 +24,8 @@ from nyl.engine.rules.lifecycle import (
     mark_retained,
     without_teardown_condition,
 )
-from nyl.engine.rules.reviewed_plan import AllowedChange, ReviewDecision, allowed_change
+from nyl.engine.rules.permissions import Consent, Permission, allowed_change
+from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
     READY_OR_UNAPPROVED,
     Permissions,
@@ -78,7 +78,7 @@ if TYPE_CHECKING:
     from nyl.engine.run.executor import UnitExecutor
 
 
-TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder, AllowedChange], TeardownOutcome]
+TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder, Permission], TeardownOutcome]
 """Tears down a recorded unit."""
 
 
@@ -134,7 +134,7 @@ class LifecycleWork(Struct):
         ledger.desired.update({name: each for name, each in requested.items() if each != ledger.desired_of(name)})
         return requested
 
-    def approve(self, approved: Mapping[str, Authorization]) -> None:
+    def approve(self, approved: Mapping[str, Consent]) -> None:
         """Allow the approved teardowns to start."""
         self.permissions = replace(self.permissions, approved=approved)
 
@@ -356,11 +356,13 @@ class Teardowns(Struct):
             recovery, teardown_recovery = kinds.recovery(document), kinds.teardown_recovery(document)
         except NylError as error:
             return error
-        return replace(facts, recovery=recovery, teardown_recovery=teardown_recovery)
+        return replace(
+            facts, recovery=recovery, teardown_recovery=teardown_recovery, has_plan=kinds.reports_digest(document)
+        )
 
     def _review(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
-        if name in self.ledger.exceeded:
-            return ReviewDecision(self.ledger.exceeded[name])
+        if stopped := self.ledger.stopped.get(name):
+            return ReviewDecision.of(stopped.stop)
         return self.work.review(name, document, effect) if self.work.review else ReviewDecision()
 
     def _decide(self, facts: TeardownFacts | NylError) -> TeardownDecision | NylError:

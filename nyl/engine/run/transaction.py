@@ -316,7 +316,7 @@ def unit_entry(unit: UnitReport) -> dict[str, object]:
     if unit.verdict is Result.FAILED:
         entry |= {"category": unit.category, "retryable": unit.retryable}
     if unit.verdict in _EXPLAINED and unit.detail:
-        entry["reason"] = unit.detail
+        entry["reason"] = str(unit.detail)
     return entry
 
 

@@ -1,4 +1,4 @@
-"""Build the report rows and warnings of units for reconcile, plan and status.
+"""Build the report rows of units for reconcile, plan and status.
 
 A row comes from finished work, an imported result or the recorded state. One function builds each of the three.
 """
@@ -11,12 +11,14 @@ import nyl
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
-from nyl.engine.model.results import Action, AttestationReport, AttestationStatus, Result, UnitReport, UnitState
-from nyl.engine.prepare.units import CheckedUnit
-from nyl.engine.rules.approvals import approve_option
-from nyl.engine.rules.attestations import declared_reports, driver_retest_commands, undeclared_reports
-from nyl.engine.rules.decision import DecisionStatus, is_uncertain
+from nyl.engine.model.results import Action, Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.rules.attestations import declared_reports, undeclared_reports
+from nyl.engine.rules.conditions import about_teardown, condition_warning
+from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain
 from nyl.engine.rules.drift import drift_warnings, health_of
 from nyl.engine.rules.holds import (
     HeldDeclaration,
@@ -28,12 +30,14 @@ from nyl.engine.rules.holds import (
     with_pending,
 )
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.next_steps import retry_command
 from nyl.engine.run.agenda import Ended, RunOutcome, changes_of
 from nyl.engine.run.approvals import approval_warnings
 from nyl.engine.run.producers import Unavailable
 from nyl.engine.run.resolver import Resolution
-from nyl.state.model.documents import ConditionState, DesiredUnit, LifecycleState, ObservedUnit
-from nyl.units.outcomes import Failed, FailureCategory, Succeeded
+from nyl.state.model.documents import Condition, ConditionState, DesiredUnit, ObservedUnit
+from nyl.units.driver import RecoveryPolicy
+from nyl.units.outcomes import Failed, Succeeded
 
 _RESULTS = {
     DecisionStatus.CURRENT: Result.CURRENT,
@@ -82,15 +86,16 @@ def run_verdict(
     observed = ledger.observed_of(unit.name)
     if ended is not None:
         return replace(
-            finished_report(ended, unit.rendered.kind),
+            finished_report(ended, unit.rendered.kind, recovers=_recovers(unit, resolution)),
             execution_key=ended.started.document.execution_key,
             outputs=_outputs(unit, observed) if isinstance(ended.outcome, Succeeded) else None,
             approval=effective_policy(unit.rendered.approval, observed),
             location=unit.rendered.location,
         )
-    detail = resolution.decision.reason
+    detail, stop = resolution.decision.reason, _stop_of(unit, resolution)
     if end.unstarted:
         detail = why_not_started(outcome) or detail
+        stop = Stop(Cause.RUN_STOPPED, detail, Grant())
     elif resolution.status is DecisionStatus.HELD:
         detail = _describe_pending_work(unit, resolution, ledger, end.source_commit)
     result = _RESULTS[resolution.status]
@@ -99,7 +104,8 @@ def run_verdict(
         condition = observed.condition if observed else None
         imported = unit.name in ledger.takeover.imported and result is Result.CURRENT
         result = _imported_result(observed, result, imported=imported)
-        detail = condition.reason if condition else detail
+        if condition is not None:
+            detail, stop = condition.reason, condition_stop(condition, recovers=True)
     has_outputs = resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)
     report = replace(
         _recorded_report(unit, resolution, ledger, result),
@@ -108,9 +114,7 @@ def run_verdict(
         category=condition.category if condition else None,
         retryable=condition.retryable if condition else None,
         exit=Exit.UNCERTAIN if result is Result.AWAITING_APPROVAL and is_uncertain(observed) else None,
-        unsafe=resolution.decision.unsafe,
-        forced=resolution.decision.forced,
-        location=unit.rendered.location,
+        stop=stop,
     )
     return with_stopped_plan(report, ledger)
 
@@ -144,6 +148,9 @@ def status_verdict(
         reason = f"{condition.reason}; the next reconcile retries it"
     if resolution.status is DecisionStatus.HELD:
         reason = _describe_pending_work(unit, resolution, ledger, source_commit)
+    retried = None
+    if observed and observed.condition and state in (UnitState.FAILED, UnitState.UNCERTAIN):
+        retried = condition_stop(observed.condition, recovers=True)
     return replace(
         _recorded_report(unit, resolution, ledger, state),
         detail=_status_detail(observed, resolution.status, reason),
@@ -155,8 +162,7 @@ def status_verdict(
         attestations=declared_reports(unit.rendered.spec, ledger.attestations.of(unit.name))
         or undeclared_reports(observed, ledger.snapshot),
         run=running.get(unit.name) or _last_run(observed),
-        unsafe=resolution.decision.unsafe,
-        location=unit.rendered.location,
+        stop=_stop_of(unit, resolution) or retried,
     )
 
 
@@ -166,9 +172,16 @@ def unit_order(dispatched: Sequence[str], order: Sequence[str]) -> tuple[str, ..
     return (*dispatched, *(name for name in order if name not in ran))
 
 
-def finished_report(ended: Ended, kind: str) -> UnitReport:
-    """Report an execution or teardown that finished in this run."""
+def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
+    """Report an execution or teardown that finished in this run. If it `recovers`, a reconcile can repeat it."""
     failed = ended.outcome if isinstance(ended.outcome, Failed) else None
+    stop = None
+    if failed is not None:
+        stop = failure_stop(ended.error, failed.category, retryable=failed.retryable)
+    elif ended.result is Result.UNCERTAIN:
+        stop = Stop(Cause.UNCERTAIN, ended.error, Grant() if recovers else None)
+    elif ended.result is Result.TEARING_DOWN:
+        stop = Stop(Cause.TEARDOWN_WAIT, ended.error)
     return UnitReport(
         ended.unit,
         kind,
@@ -181,7 +194,15 @@ def finished_report(ended: Ended, kind: str) -> UnitReport:
         changed=ended.started.changed,
         tool_error=failed.detail if failed else "",
         tool_warnings=ended.outcome.warnings if isinstance(ended.outcome, Succeeded) else (),
+        stop=stop,
     )
+
+
+def condition_stop(condition: Condition, *, recovers: bool) -> Stop:
+    """Return the stop for a recorded condition. If the unit `recovers`, a reconcile resolves an uncertain one."""
+    if condition.state is ConditionState.FAILED:
+        return failure_stop(condition.reason, condition.category, retryable=condition.retryable)
+    return Stop(Cause.UNCERTAIN, condition.reason, Grant() if recovers else None)
 
 
 def imported_report(
@@ -202,6 +223,7 @@ def imported_report(
             category=condition.category,
             retryable=condition.retryable,
             run=condition.run,
+            stop=condition_stop(condition, recovers=False),
         )
     if imported and receipt is not None:
         return UnitReport(name, kind, result, execution_key=receipt.execution_key, run=receipt.run)
@@ -210,9 +232,9 @@ def imported_report(
 
 def with_stopped_plan(report: UnitReport, ledger: Ledger) -> UnitReport:
     """Add the fresh plan of a unit that stopped because this plan was not approved or reviewed."""
-    stopped = ledger.stopped_plans.get(report.unit)
-    if stopped is not None:
-        report = replace(report, changes=stopped.text, resources=stopped.resources, destructions=stopped.destructions)
+    stopped = ledger.stopped.get(report.unit)
+    if stopped is not None and (plan := stopped.planned):
+        report = replace(report, changes=plan.text, resources=plan.resources, destructions=plan.destructions)
     return replace(report, change_digest=ledger.replanned.get(report.unit))
 
 
@@ -249,54 +271,12 @@ def condition_warnings(
     `teardowns` lists the declared units whose teardown continues.
     """
     reports = list(units)
-    conditions = tuple(
-        _about_teardown(warning) if report.unit in teardowns else warning
+    conditions = [
+        about_teardown(warning) if report.unit in teardowns else warning
         for report in reports
-        for warning in (
-            _held_warning(environment, report),
-            _uncertain_warning(environment, report),
-            _failed_warning(environment, report),
-        )
-        if warning is not None
-    )
+        if (warning := condition_warning(environment, report))
+    ]
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
-
-
-def with_rollback_fix(warning: Diagnostic) -> Diagnostic:
-    """Add the ways to continue a rollback to the warning about a script that failed in it."""
-    if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
-        return warning
-    hold = f"nyl hold -e {warning.environment} --unit {warning.unit} --reason <text>"
-    fix = (
-        f"to roll back without this unit, run `{hold}` and reconcile again, and set `forwardOnly: true` to skip it in "
-        f"future rollbacks; otherwise {warning.fix}"
-    )
-    return replace(warning, fix=fix)
-
-
-def failed_attestations(
-    environment: str,
-    attestations: Iterable[AttestationReport],
-    units: Iterable[UnitReport],
-    verified: Collection[tuple[str, str]] = (),
-) -> Iterator[Diagnostic]:
-    """Yield a warning for each failed attestation, or an error if its unit and name were `verified` just now."""
-    for unit, reports in ((None, attestations), *((row.unit, row.attestations) for row in units)):
-        for report in reports:
-            if report.status is not AttestationStatus.FAIL:
-                continue
-            subject = f"unit {unit}" if unit else f"environment {environment}"
-            option = f" --unit {unit}" if unit else ""
-            attest = f"nyl attest -e {environment}{option} --name {report.name} --result pass"
-            command = driver_retest_commands(environment, unit) if unit and not report.external else f"`{attest}`"
-            yield Diagnostic(
-                Code.ATTESTATION_FAILED,
-                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
-                f"deploy a corrected version, or fix the cause and run {command}",
-                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
-                environment,
-                unit,
-            )
 
 
 def _outputs(unit: CheckedUnit, observed: ObservedUnit | None) -> Mapping[str, object] | None:
@@ -311,7 +291,7 @@ def _describe_pending_work(unit: CheckedUnit, resolution: Resolution, ledger: Le
     document = _held_document(unit, resolution, ledger, source_commit)
     reason = resolution.decision.reason
     if reason and resolution.key is not None:  # A unit that never ran has no recorded pending change.
-        reason += f" at {source_commit}"
+        reason = f"{reason} at {source_commit}"
     return held_detail(document, ledger.observed_of(unit.name), reason)
 
 
@@ -344,7 +324,28 @@ def _recorded_report(
         nyl_version=_other_version(observed),
         approval=effective_policy(unit.rendered.approval, observed),
         changed=changes_of(unit, resolution, ledger),
+        location=unit.rendered.location,
+        stop=_stop_of(unit, resolution),
     )
+
+
+def _stop_of(unit: CheckedUnit, resolution: Resolution) -> Stop | None:
+    stop = resolution.decision.stop
+    if resolution.status is DecisionStatus.HELD:
+        return Stop(Cause.HELD, resolution.decision.reason)
+    if stop is not None and stop.cause is Cause.UNCERTAIN and _recovers(unit, resolution):
+        return replace(stop, lifted_by=Grant())
+    return stop
+
+
+def _recovers(unit: CheckedUnit, resolution: Resolution) -> bool:
+    """Return whether a reconcile resolves an uncertain execution of the unit without an operator."""
+    if resolution.kept_commit is not None:
+        return False
+    policy = recovery_policy(unit, resolution.resolved_spec or unit.rendered.spec)
+    if policy is RecoveryPolicy.INSPECT:
+        return resolution.status is not DecisionStatus.UNCERTAIN
+    return policy is RecoveryPolicy.CONVERGE
 
 
 def _shown_kind(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> str:
@@ -390,7 +391,7 @@ def _status_detail(observed: ObservedUnit | None, status: DecisionStatus, otherw
         otherwise = condition.reason
     elif status is DecisionStatus.AWAITING_APPROVAL:
         return otherwise
-    return "; ".join(part for part in (otherwise, describe_repair(repair) if repair else "") if part)
+    return Clauses(otherwise, describe_repair(repair) if repair else "")
 
 
 def _diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
@@ -402,83 +403,11 @@ def _diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterato
         )
         if resolution.awaits_retry:
             message += "; a later execution failed"
-            fix = (
-                "before you deploy a newer commit, check what that execution changed and run "
-                f"`nyl recover -e {environment} --unit {unit} --retry --reason <text>`"
-            )
+            check = "before you deploy a newer commit, check what that execution changed and run "
+            fix = Sentence(check, retry_command(environment, unit))
         yield Diagnostic(Code.UNIT_FORWARD_ONLY, message, fix, Severity.WARNING, environment, unit)
     if resolution.error is not None:
         yield from resolution.error.about(environment=environment).diagnostics
     for producer in resolution.producers.values():
         if isinstance(producer, Unavailable):
             yield from producer.warnings
-
-
-def _about_teardown(warning: Diagnostic) -> Diagnostic:
-    """Make clear that a retry destroys the unit although it is declared again."""
-    if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED):
-        return warning
-    abandon = f"nyl recover -e {warning.environment} --unit {warning.unit} --abandon-teardown --reason <text>"
-    return replace(warning, fix=f"to keep the unit, run `{abandon}`; to finish its teardown, {warning.fix}")
-
-
-def _held_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
-    """Return a warning if the unit is held and has pending work."""
-    if str(unit.verdict) != LifecycleState.HELD or not unit.detail:
-        return None
-    return Diagnostic(
-        Code.UNIT_HELD,
-        f"unit {unit.unit} of {environment} is held: {unit.detail}",
-        f"lift the hold with `nyl resume -e {environment} --unit {unit.unit}`",
-        Severity.WARNING,
-        environment,
-        unit.unit,
-    )
-
-
-def _uncertain_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
-    if str(unit.verdict) != ConditionState.UNCERTAIN:
-        return None
-    return Diagnostic(
-        Code.UNIT_UNCERTAIN,
-        f"unit {unit.unit} is uncertain: {unit.detail}",
-        f"check what the execution did; a unit whose recovery policy converges runs again in {_next_run(unit)}, "
-        f"otherwise run `nyl recover -e {environment} --unit {unit.unit} --retry --reason <text>` once it is safe to "
-        "run it again",
-        Severity.WARNING,
-        environment,
-        unit.unit,
-        unit.location,
-    )
-
-
-def _next_run(unit: UnitReport) -> str:
-    if unit.approval is None:
-        return "the next nyl reconcile"
-    return f"the next nyl reconcile with {approve_option(unit.unit, unit.approval)}"
-
-
-def _failed_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
-    if str(unit.verdict) != ConditionState.FAILED:
-        return None
-    from nyl.units.remedies import remedy
-
-    message = f"unit {unit.unit} failed: {unit.detail}"
-    step = remedy(unit.detail, unit.category, unit.kind)
-    # Only units that ran have a duration. The others repeat a recorded failure, which may be fixed by now.
-    if unit.verdict is Result.FAILED and unit.duration_ms is None:
-        message = f"unit {unit.unit} was not run; it failed in an earlier run: {unit.detail}"
-        step += " if you have not already"
-    approve = f" {approve_option(unit.unit, unit.approval)}" if unit.approval else ""
-    recover = (
-        "" if unit.retryable else f"`nyl recover -e {environment} --unit {unit.unit} --retry --reason <text>` and "
-    )
-    return Diagnostic(
-        Code.POLICY_DENIED if unit.category == FailureCategory.POLICY else Code.UNIT_FAILED,
-        message,
-        f"{step}, then run {recover}`nyl reconcile -e {environment}{approve}`",
-        Severity.WARNING,
-        environment,
-        unit.unit,
-        unit.location,
-    )

@@ -3,7 +3,8 @@
 from collections.abc import Collection
 
 from nyl.core.structs import replace
-from nyl.engine.model.results import ProducerWait, UnitReport
+from nyl.engine.model.results import UnitReport
+from nyl.engine.model.stops import ProducerWait
 from nyl.engine.rules.execution_key import changed_inputs, rerun_dependencies
 from nyl.engine.run.producers import Unavailable
 from nyl.engine.run.survey import Survey

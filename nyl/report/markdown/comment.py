@@ -43,7 +43,7 @@ from nyl.report.markdown.problems import (
     promotion_blocks,
     warning_block,
 )
-from nyl.report.markdown.workflow_hints import approve_url, without_commands, workflow_links
+from nyl.report.markdown.workflow_hints import approve_url, for_workflows
 from nyl.report.reasons import is_denied, policy_changes_text
 
 _COMMANDS = {ReportKind.PLAN: "plan", ReportKind.VERIFY: "verify", ReportKind.VALIDATE: "validate"}
@@ -97,14 +97,14 @@ def comment_text(report: Report, context: MarkdownContext) -> str:
 
 
 def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
-    report, links = in_stage_order(without_commands(report, context)), workflow_links(context)
+    report = in_stage_order(for_workflows(report, context))
     if is_tree(report):
         yield from tree_blocks(report)
-        yield error_block(report.diagnostics, links)
-        yield warning_block(report.diagnostics, links)
+        yield error_block(report.diagnostics)
+        yield warning_block(report.diagnostics)
         return
     if report.operation == "promote":
-        yield from promotion_blocks(report, links)
+        yield from promotion_blocks(report)
         return
     report = replace(report, environments=tuple(map(_without_denial_errors, report.environments)))
     parts = [split_by_origin(section) for section in report.environments]
@@ -117,8 +117,8 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
     yield policy_block([Outcome(section) for section in report.environments], qualified=not is_one)
     if changes := policy_changes_text(report):
         yield Block.title(Rank.ALARMS, f"> [!IMPORTANT]\n> {prose(changes)}", Part.WARNINGS)
-    yield environment_block(report.all_diagnostics, links)
-    yield error_block(report.diagnostics, links)
+    yield environment_block(report.all_diagnostics)
+    yield error_block(report.diagnostics)
     for group in groups:
         yield None if is_one else _title(group, "###")
         yield from _section(group, report.kind, context, is_one=is_one)
@@ -130,7 +130,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
         yield from _pending_section(group_environments(pending), report.kind, context, is_one=is_one)
     yield paths_block(report)
     yield checks_block(report.environments)
-    yield warning_block(report.diagnostics, links)
+    yield warning_block(report.diagnostics)
     yield _origin_block(report, context)
 
 
@@ -193,8 +193,8 @@ def _section(
 ) -> Iterator[Block | None]:
     """Yield the changes of environments that have some in common."""
     first, *others = group
-    diagnostics, links = shared_diagnostics(group), workflow_links(context)
-    yield error_block(diagnostics, links)
+    diagnostics = shared_diagnostics(group)
+    yield error_block(diagnostics)
     yield from changes_blocks(first, kind, *others)
     yield tool_warnings_block(group)
     if not context.in_workflow:
@@ -203,7 +203,7 @@ def _section(
     elif kind is ReportKind.PLAN or not context.approve_workflow:
         yield approval_hint(group, approve_url(context))
     yield from detail_blocks(*group)
-    yield warning_block(diagnostics, links)
+    yield warning_block(diagnostics)
 
 
 def _pending_section(

@@ -10,30 +10,28 @@ from nyl.core.diagnostics import Severity
 from nyl.core.pointers import field_path
 from nyl.core.text import counted
 from nyl.engine.model.results import (
-    Action,
     AttestationStatus,
     EnvironmentReport,
     Explanation,
     Preview,
     Report,
-    Result,
     UnitReport,
-    UnitState,
 )
-from nyl.project.units import ApprovalBinding
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.next_steps import approval_argument
+from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.alarms import named_in
 from nyl.report.markdown.budget import Block, Part, Rank, linked
 from nyl.report.markdown.escape import clipped, code, fence, html_code, plan_fence, prose, table
 from nyl.report.markdown.grouping import SharedUnit, change_key, code_list, environments_of, shared_units
 from nyl.report.markdown.listings import LONGEST_REASON, folded, reported_reason
 from nyl.report.markdown.outcomes import Outcome
-from nyl.report.markdown.plan_record import Displayed, ShownUnit
+from nyl.report.markdown.plan_record import Displayed
 from nyl.report.markdown.variants import largest_fitting, shortened, variants_text
 from nyl.report.markdown.workflow_approvals import workflow_name
-from nyl.report.reasons import has_policy_result, is_denied, policy_sentences
+from nyl.report.reasons import has_policy_result, policy_sentences
 from nyl.report.text import FOLLOW_ON_CHANGES
 
-_WAITING = frozenset({Action.AWAIT_APPROVAL, Result.AWAITING_APPROVAL, UnitState.AWAITING_APPROVAL})
 _FRAME = 90
 """A collapsed block's overhead in bytes."""
 _MAX_OPEN_ERRORS = 3
@@ -96,14 +94,17 @@ def approval_block(outcome: Outcome, *, qualified: bool, workflow: str = "") -> 
     if workflow:
         return approval_hint([outcome], workflow)
     section = outcome.section
-    leaving = [unit for unit in outcome.leaving if _approvable_digest(unit)]
-    waiting = [unit for unit in outcome.changed if _needs_approval(unit) and _is_shown(unit)]
-    if not (leaving or waiting):
+    approvals = [value for value in map(_approval, (*outcome.leaving, *outcome.changed)) if value]
+    if not approvals:
         return None
-    argv = [f"nyl reconcile -e {shlex.quote(section.environment)}", *(["--allow-teardown"] if leaving else [])]
-    argv += [f"--approve {shlex.quote(_approval(section, unit, qualified))}" for unit in (*leaving, *waiting)]
+    prefix = f"{section.environment}/" if qualified else ""
+    argv = [f"nyl reconcile -e {shlex.quote(section.environment)}"]
+    for unit in outcome.leaving:
+        if _approval(unit) and unit.stop and unit.stop.lifted_by and unit.stop.lifted_by.teardown:
+            argv.append(f"--allow-teardown-of {shlex.quote(prefix + unit.unit)}")
+    argv += [f"--approve {shlex.quote(prefix + value)}" for value in approvals]
     text = "To approve these changes, run:\n\n" + fence(" \\\n  ".join(argv), "sh")
-    return Block(Rank.APPROVALS, lambda: text, Part.DIGESTS, len(leaving) + len(waiting))
+    return Block(Rank.APPROVALS, lambda: text, Part.DIGESTS, len(approvals))
 
 
 def approval_hint(outcomes: Sequence[Outcome], workflow: str) -> Block | None:
@@ -149,11 +150,11 @@ def tree_blocks(report: Report) -> Iterator[Block | None]:
 
 
 def _needs_approval(unit: UnitReport) -> bool:
-    return unit.verdict in (*_WAITING, Action.TEARDOWN, Result.PENDING_TEARDOWN) and not is_denied(unit)
+    return unit.stop is not None and unit.stop.needs_consent
 
 
 def _approvable_digest(unit: UnitReport) -> str | None:
-    return None if unit.verdict is Action.EXECUTE or is_denied(unit) else unit.change_digest
+    return unit.change_digest if _needs_approval(unit) else None
 
 
 def _has_failed(unit: UnitReport) -> bool:
@@ -303,15 +304,12 @@ def _has_details(unit: UnitReport) -> bool:
     )
 
 
-def _is_shown(unit: UnitReport) -> bool:
-    """Return whether the report identifies the change to approve. Plan-bound approvals need a digest."""
-    bind = unit.approval.bind if unit.approval else ApprovalBinding.KEY
-    return unit.change_digest is not None or bind is ApprovalBinding.KEY
-
-
-def _approval(section: EnvironmentReport, unit: UnitReport, qualified: bool) -> str:
-    name = f"{section.environment}/{unit.unit}" if qualified else unit.unit
-    return f"{name}={unit.change_digest}" if unit.change_digest else name
+def _approval(unit: UnitReport) -> str | None:
+    """Return the value of --approve. A teardown that needs none is also limited to the plan that the report shows."""
+    if unit.cause is Cause.TEARDOWN_NOT_ALLOWED and unit.shown_digest:
+        return f"{unit.unit}={unit.shown_digest}"
+    grant = unit.stop.lifted_by if unit.stop else None
+    return None if grant and grant.reapply else approval_argument(unit)  # the warning has the command that reapplies
 
 
 def _rows(section: EnvironmentReport) -> Iterator[list[str]]:

@@ -7,11 +7,12 @@ from itertools import accumulate, groupby
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import Action, Explanation, ReportKind, UnitReport
+from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, prose, table
 from nyl.report.markdown.grouping import SharedUnit, code_list, environments_of, policy_key, shared_units
 from nyl.report.markdown.outcomes import RUNNING, Outcome, change_summary, counts, policy_counts, verdict_words
-from nyl.report.markdown.plan_record import Displayed, ShownUnit
+from nyl.report.markdown.plan_record import Displayed
 from nyl.report.reasons import is_denied, reason_text
 
 LONGEST_REASON = 300
@@ -114,9 +115,7 @@ def reported_reason(unit: UnitReport) -> str:
     version = f"receipt written by nyl {unit.nyl_version}" if unit.nyl_version else ""
     category = f"{unit.category} failure" if unit.category and not is_denied(unit) else ""
     moved = f"moved from {unit.moved_from}" if unit.moved_from else ""
-    reason = reason_text(
-        replace(unit, reason="" if unit.reason in unit.detail else unit.reason, changed=_changed(unit))
-    )
+    reason = reason_text(replace(unit, changed=_changed(unit)))
     return "; ".join(part for part in (moved, _own_changes(unit), reason, category, version) if part)
 
 

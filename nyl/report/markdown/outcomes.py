@@ -7,8 +7,10 @@ from functools import cached_property
 from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Finding, LeavingEffect, Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause
 from nyl.report.markdown.escape import code
 from nyl.report.reasons import is_denied
 from nyl.units.outcomes import ResourceAction, ResourceChange
@@ -16,6 +18,7 @@ from nyl.units.outcomes import ResourceAction, ResourceChange
 _LEAVING = "leaving"
 _DENIED = "denied"
 _MOVED = "moved"
+_SUPERSEDED = "left to a newer commit"
 _MAY_RUN = "may run on merge"
 _STAYS = "not expected to run"
 _COUNTED = {
@@ -32,6 +35,7 @@ _COUNTED = {
     UnitState.RUNNING: "running",
     Action.AWAIT_APPROVAL: "awaiting approval",
     Result.AWAITING_APPROVAL: "awaiting approval",
+    _SUPERSEDED: _SUPERSEDED,
     _LEAVING: "leaving",
     Action.TEARDOWN: "to tear down",
     Action.RELEASE: "to release",
@@ -93,7 +97,7 @@ class Outcome(Struct, frozen=True, dict=True):
         """Units that leave the ownership set or are deleted, most severe first."""
         known = {unit.unit for unit in self.section.units}
         missing = (
-            UnitReport(entry.unit, "", _EFFECTS[entry.effect], reason=f"left the ownership set ({entry.why})")
+            UnitReport(entry.unit, "", _EFFECTS[entry.effect], reason=Clauses(entry.why.phrase))
             for entry in self.section.leaving
             if entry.unit not in known
         )
@@ -196,6 +200,8 @@ def _category(unit: UnitReport) -> str:
     """Return the verdict, refined for denied units, blocked units that may run and units that are only renamed."""
     if is_denied(unit):
         return _DENIED
+    if unit.cause is Cause.NEWER_COMMIT:
+        return _SUPERSEDED
     if unit.may_run:
         return _STAYS if unit.preview and unit.preview.unchanged and not unit.preview.assumed else _MAY_RUN
     return _MOVED if unit.moved_from and unit.verdict in _UNCHANGED else unit.verdict

@@ -21,6 +21,7 @@ from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.engine.model.results import Action, Report, UnitReport
+from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.escape import clipped, code, table
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
@@ -37,34 +38,6 @@ _MAX_SHOWN_DECOMPRESSED = 10_000_000
 
 PlanRecord = dict[str, Changes]
 """Changes by environment."""
-
-
-class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """The destructive part of a unit's plan, in the format of a `--shown` file."""
-
-    action: str = Action.EXECUTE.value
-    resources: tuple[ResourceChange, ...] = ()
-    change_digest: str | None = None
-
-    @classmethod
-    def of(cls, unit: UnitReport) -> "ShownUnit":
-        """Return all destructive changes of a planned unit. A plan without addresses is identified by its digest."""
-        return cls(
-            (Action.TEARDOWN if unit.verdict is Action.TEARDOWN else Action.EXECUTE).value,
-            guarded(unit.resources or ()),
-            unit.change_digest if unit.destructions and unit.resources is None else None,
-        )
-
-    def __or__(self, other: "ShownUnit") -> "ShownUnit":
-        return ShownUnit(
-            self.action if self.action == Action.TEARDOWN else other.action,
-            tuple(dict.fromkeys((*self.resources, *other.resources))),
-            self.change_digest or other.change_digest,
-        )
-
-    def covers(self, other: "ShownUnit") -> bool:
-        """Return whether this includes every change of `other`."""
-        return self | other == self and other.change_digest in (None, self.change_digest)
 
 
 Displayed = tuple[str, str, ShownUnit]
@@ -153,11 +126,6 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
     """Return a short digest of the values of each resource that is replaced."""
     replaced = (change.address for change in changes if change.action is ResourceAction.REPLACE)
     return {address: digest(values[address])[-16:] for address in replaced if values and address in values}
-
-
-def guarded(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return the changes that may run only after a person has seen them."""
-    return tuple(change for change in changes if change.is_destructive or change.action is ResourceAction.INVOKE)
 
 
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:

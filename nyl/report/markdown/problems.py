@@ -1,34 +1,34 @@
 """Markdown blocks for errors, warnings and promotions."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from types import MappingProxyType
+from collections.abc import Iterable, Iterator
+from itertools import groupby
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import parts_of
 from nyl.core.text import counted
 from nyl.engine.model.results import Report
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, fence, prose, table
 from nyl.report.markdown.listings import folded
-from nyl.report.markdown.workflow_hints import with_links
+from nyl.report.markdown.workflow_hints import Workflow
 from nyl.report.promotions import Record, Table, evidence_table, promotion_diff, promotion_facts, status_table
 
 _ENVIRONMENT_CHANGES = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING})
 _SHOWN_SEPARATELY = _ENVIRONMENT_CHANGES | {Code.PLAN_UNITS_LEAVING}
 """Warnings that have a dedicated block."""
 _LONGEST = 2_000
-_NO_LINKS: Mapping[str, str] = MappingProxyType({})
 _FAILURES = frozenset({Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED})
 """Warnings whose fix is the reader's next step."""
 
 
-def error_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str] = _NO_LINKS) -> Block | None:
-    """Return an alert with each error's message and fix, or None without errors. See `workflow_links`."""
+def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
+    """Return an alert with each error's message and fix, or None without errors."""
     errors = _with_severity(diagnostics, Severity.ERROR)
     if not errors:
         return None
     opening = f"> [!WARNING]\n> **{counted(len(errors), 'error')}**\n>\n"
-    items = [f"> {_item(error, links)}" for error in errors]
+    items = [f"> {_item(error)}" for error in errors]
     least = [f"> {_head(error)}" for error in errors]
     return Block(
         Rank.ERRORS,
@@ -40,7 +40,7 @@ def error_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str] = _N
     )
 
 
-def environment_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str] = _NO_LINKS) -> Block | None:
+def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     """Return an alert for removed environments and for new ones that have no state, if any."""
     warnings = [
         warning for warning in _with_severity(diagnostics, Severity.WARNING) if warning.code in _ENVIRONMENT_CHANGES
@@ -48,7 +48,7 @@ def environment_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str
     if not warnings:
         return None
     level = "CAUTION" if any(map(is_removed_environment, warnings)) else "IMPORTANT"
-    first, *rest = (f"\n> {_item(warning, links)}" for warning in warnings)
+    first, *rest = (f"\n> {_item(warning)}" for warning in warnings)
     items = (f"> [!{level}]{first}", *rest)
     return Block(Rank.ERRORS, lambda: "".join(items), Part.WARNINGS, 0, lambda: items, Part.WARNINGS)
 
@@ -58,7 +58,7 @@ def is_removed_environment(diagnostic: Diagnostic) -> bool:
     return diagnostic.code is Code.ENVIRONMENT_UNKNOWN and diagnostic.severity is Severity.WARNING
 
 
-def warning_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str] = _NO_LINKS) -> Block | None:
+def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     """Return a list of warnings, if any. It is collapsed unless a unit failed."""
     warnings = [
         diagnostic
@@ -68,17 +68,17 @@ def warning_block(diagnostics: Iterable[Diagnostic], links: Mapping[str, str] = 
     if not warnings:
         return None
     has_failure = any(warning.code in _FAILURES for warning in warnings)
-    items = "\n".join(_item(warning, links) for warning in warnings)
+    items = "\n".join(_item(warning) for warning in warnings)
     text = folded(counted(len(warnings), "warning"), items, is_open=has_failure)
     return Block(Rank.WARNINGS, lambda: text, Part.WARNINGS, len(warnings))
 
 
-def promotion_blocks(report: Report, links: Mapping[str, str] = _NO_LINKS) -> Iterator[Block | None]:
+def promotion_blocks(report: Report) -> Iterator[Block | None]:
     """Yield the report of `nyl promote`: exceptions first, then the changes and their evidence."""
     record, outcome = report.details.get("record"), report.details.get("outcome", "refused")
     target = "".join(f" to {code(section.environment)}" for section in report.environments)
     yield Block.title(Rank.HEADLINE, f"## Promotion{target}: {outcome.replace('-', ' ')}", Part.ENVIRONMENTS)
-    yield error_block(report.all_diagnostics, links)
+    yield error_block(report.all_diagnostics)
     if record:
         (section,) = report.environments
         if cautions := " ".join(_cautions(record)):
@@ -90,7 +90,7 @@ def promotion_blocks(report: Report, links: Mapping[str, str] = _NO_LINKS) -> It
         commit = f"Source commit: {code(record['sourceCommit'])}"
         yield Block(Rank.CHANGES, lambda: diff, Part.VALUES, len(record["values"]), lambda: (commit,), Part.ORIGIN)
         yield _table_block(evidence_table(record), Part.CHECKS)
-    yield warning_block(report.all_diagnostics, links)
+    yield warning_block(report.all_diagnostics)
 
 
 def paths_block(report: Report) -> Block | None:
@@ -102,13 +102,24 @@ def _with_severity(diagnostics: Iterable[Diagnostic], severity: Severity) -> lis
     return [diagnostic for diagnostic in dict.fromkeys(diagnostics) if diagnostic.severity is severity]
 
 
-def _item(diagnostic: Diagnostic, links: Mapping[str, str]) -> str:
+def _item(diagnostic: Diagnostic) -> str:
     place = diagnostic.location
     message = diagnostic.message
     if place is not None and diagnostic.subject != str(place) and place.file not in message:
         message = f"{place}: {message}"
-    fix = f"<br>Fix: {with_links(prose(clipped(diagnostic.fix, _LONGEST)), links)}" if diagnostic.fix else ""
+    fix = f"<br>Fix: {_linked_prose(diagnostic.fix)}" if diagnostic.fix else ""
     return f"{_head(diagnostic)}: {prose(clipped(message, _LONGEST))}{fix}"
+
+
+def _linked_prose(text: str) -> str:
+    """Escape a fix, and link the workflows in it."""
+    pieces = []
+    for is_link, parts in groupby(parts_of(text), key=lambda part: isinstance(part, Workflow)):
+        if is_link:
+            pieces += [part.link for part in parts if isinstance(part, Workflow)]
+        else:
+            pieces.append(prose(clipped("".join(map(str, parts)).strip(), _LONGEST)))
+    return " ".join(pieces)
 
 
 def _head(diagnostic: Diagnostic) -> str:

@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.engine.model.results import Action, Result
+from nyl.engine.model.stops import Cause
 from nyl.report.markdown.budget import linked
 from nyl.report.markdown.escape import code, fence, html_code, plan_fence
 from nyl.report.markdown.listings import folded
@@ -18,6 +19,12 @@ _PLANNED_AS = {
     Result.PENDING_TEARDOWN: Action.TEARDOWN,
     Result.TEARING_DOWN: Action.TEARDOWN,
 }
+_APPROVABLE = frozenset(
+    {Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED, Cause.INPUTS_DIFFER, Cause.PLAN_DIFFERS}
+    | {Cause.UNSAFE_RERUN, Cause.REPAIRED, Cause.OUTSIDE_PLAN, Cause.UNSEEN, Cause.POLICY_WAIVER}
+    | {Cause.TEARDOWN_NOT_ALLOWED, Cause.LEAVING_CONSUMER}
+)
+"""A producer that waits for its leaving consumer is approved with it, so that one run tears both down."""
 _MAX_DIGESTS = 25
 """Per environment, so that the instructions fit in the space that a comment reserves."""
 
@@ -42,7 +49,7 @@ def waiting_units(results: Mapping[str, _Json], planned: Mapping[str, _Json]) ->
     """Yield the waiting units of a reconcile report's environment. `planned` contains its plan file's units."""
     for name, unit in results.items():
         action, entry = _PLANNED_AS.get(unit["result"]), planned.get(name, {})
-        if action is None:
+        if action is None or unit.get("cause") not in _APPROVABLE:
             continue
         if "changeDigest" in unit:
             yield WaitingUnit(name, unit["changeDigest"])

@@ -4,44 +4,61 @@ A command such as `nyl reconcile --approve` would run with the reader's credenti
 the GitHub environment.
 """
 
-import re
-from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 
 from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import CommandLine, Phrase, Sentence, map_parts
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.workflow_approvals import workflow_name
 
 _DEPLOYING = ("reconcile", "teardown", "promote")
-_COMMAND = re.compile(
-    r"`nyl (reconcile|teardown|promote|recover|hold|resume|force-unlock|lease break|state init|state forget)\b([^`]*)`"
-)
-_OPERATE_OPTIONS = frozenset(
-    (
-        "--environment",
-        "--unit",
-        "--reason",
-        "--run",
-        "--retry",
-        "--accept",
-        "--abandon-teardown",
-        "--claims",
-        "--reapply",
-        "--confirm-removed",
-        "--approve",
-    )
-)
-"""The options that `nyl-operate` passes. No operation can replace a command that needs another one."""
-_NEW_PLAN = re.compile(r"review a new plan from `nyl plan [^`]*` and pass it to --plan")
-_OPTION = r"--(?:allow-teardown(?:-of [^\s,;]+)?|approve(?: [a-z0-9][^\s,;]*(?<!\bin))?)(?![\w-])"
-_OPTIONS = re.compile(rf"(?<![\w`-]){_OPTION}(?: (?:and )?{_OPTION})*")
+_OPERATIONS = {
+    ("hold",): "hold",
+    ("resume",): "resume",
+    ("recover",): "recover",
+    ("recover", "retry"): "recover",
+    ("recover", "accept"): "recover-accept",
+    ("recover", "unchanged"): "recover-unchanged",
+    ("recover", "abandon-teardown"): "abandon-teardown",
+    ("reconcile", "reapply"): "reapply",
+    ("teardown",): "teardown",
+    ("teardown", "confirm-removed"): "confirm-removed",
+    ("force-unlock",): "force-unlock",
+    ("lease break",): "lease-break",
+    ("lease break", "run"): "lease-break",
+    ("state forget",): "state-forget",
+    ("state forget", "claims"): "state-forget-claims",
+    ("state init",): "state-init",
+}
+"""The operations of `nyl-operate`, by a command's name and its options other than `_OPERATE_INPUTS`."""
+_OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
+_APPROVING = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
+_SCOPING = frozenset({"unit", "leaving"})
+"""The generated workflows need neither, because they limit every unit to what a person has seen."""
 
 
-def without_commands(report: Report, context: MarkdownContext) -> Report:
-    """Rewrite the advice in a report. Outside a workflow run, the report is unchanged."""
+@dataclass(frozen=True)
+class Workflow:
+    """The name of a workflow in a fix, with the URL of its page."""
+
+    url: str
+
+    def __str__(self) -> str:
+        return f"the {code(workflow_name(self.url))} workflow"
+
+    @property
+    def link(self) -> str:
+        """The same words as Markdown."""
+        return f"the {linked(code(workflow_name(self.url)), self.url)} workflow"
+
+
+def for_workflows(report: Report, context: MarkdownContext) -> Report:
+    """Format a report's commands as workflows. Outside a workflow run, the report is unchanged."""
     if not context.in_workflow:
         return report
     sections = tuple(_section(section, context) for section in report.environments)
@@ -54,64 +71,62 @@ def approve_url(context: MarkdownContext) -> str:
     return context.approve_workflow or context.workflows.get("nyl-approve", "")
 
 
-def workflow_links(context: MarkdownContext) -> dict[str, str]:
-    """Map the words that name each workflow to the same words with a link."""
-    urls = filter(None, (*context.workflows.values(), context.approve_workflow))
-    return {_named(url): f"the {linked(code(workflow_name(url)), url)} workflow" for url in urls}
-
-
-def with_links(markdown: str, links: Mapping[str, str]) -> str:
-    """Link the workflows that escaped text names."""
-    for words, link in links.items():
-        markdown = markdown.replace(words, link)
-    return markdown
-
-
 def _section(section: EnvironmentReport, context: MarkdownContext) -> EnvironmentReport:
     units = tuple(
-        replace(unit, reason=_advice(unit.reason, context), detail=_advice(unit.detail, context))
-        for unit in section.units
-    )
-    promotions = tuple(
-        replace(path, command=_advice(f"`{path.command}`", context)) if path.command else path
-        for path in section.promotions
+        replace(unit, reason=_text(unit.reason, context), detail=_text(unit.detail, context)) for unit in section.units
     )
     diagnostics = tuple(_diagnostic(each, context) for each in section.diagnostics)
-    return replace(section, units=units, promotions=promotions, diagnostics=diagnostics)
+    return replace(section, units=units, diagnostics=diagnostics)
 
 
 def _diagnostic(diagnostic: Diagnostic, context: MarkdownContext) -> Diagnostic:
-    return replace(diagnostic, message=_advice(diagnostic.message, context), fix=_advice(diagnostic.fix, context))
+    return replace(diagnostic, message=_text(diagnostic.message, context), fix=_text(diagnostic.fix, context))
 
 
-def _advice(text: str, context: MarkdownContext) -> str:
-    if "nyl " not in text and "--" not in text:
-        return text
-    text = _NEW_PLAN.sub("run `nyl reconcile` to plan again", text)
-    return _OPTIONS.sub("an approval", _COMMAND.sub(partial(_workflow_for, context), text))
+def _text(text: str, context: MarkdownContext) -> str:
+    return map_parts(text, partial(_part, context))
 
 
-def _workflow_for(context: MarkdownContext, command: re.Match[str]) -> str:
-    """Name the workflow that does a command's job. A command that deploys nothing is kept if there is none."""
-    name, options = command[1], command[2].split()
-    operation = next((word for word in ("reapply", "confirm-removed") if f"--{word}" in options), name)
-    words = [*operation.split(), *(word for word in ("claims", "accept", "abandon-teardown") if f"--{word}" in options)]
-    offered = (each for each in ("-".join(words), "-".join(words[1:])) if each in context.operations)
-    is_passed = {option.partition("=")[0] for option in options if option.startswith("--")} <= _OPERATE_OPTIONS
-    if operation not in ("reconcile", "promote") and is_passed and (choice := next(offered, None)):
-        return f"{_named(context.workflows['nyl-operate'])} with the operation `{choice}`"
-    if name not in _DEPLOYING:
-        return command[0]
-    tears_down = any(option.startswith("--allow-teardown") for option in options)
-    if operation == "reconcile" and (tears_down or any(option.startswith("--approve") for option in options)):
-        if url := approve_url(context):
-            return _named(url) + (" with `teardown` selected" if tears_down else "")
-        return f"the deployment workflow with the action's `{'allow-teardown' if tears_down else 'approve'}` input"
-    if operation == name and (url := context.workflows.get(f"nyl-{name}", "")):
-        return _named(url)
-    arguments = f" and `args: --{operation}`" if operation != name else ""
-    return f"a workflow that uses the nyl action with `command: {name}`{arguments}"
+def _part(context: MarkdownContext, part: object) -> object:
+    if isinstance(part, Phrase) and part.in_workflow is not None:
+        return _text(part.in_workflow, context)
+    return _workflow_for(part, context) if isinstance(part, CommandLine) else part
 
 
-def _named(url: str) -> str:
-    return f"the {code(workflow_name(url))} workflow"
+def _workflow_for(line: CommandLine, context: MarkdownContext) -> object:
+    """Name the workflow that does a command's job, with its inputs. A command that deploys nothing may stay."""
+    options = {option for option, _ in line.options}
+    operation = _OPERATIONS.get((line.name, *sorted(options - _OPERATE_INPUTS)))
+    if operation in context.operations and len(line.values("unit")) <= 1:
+        return _operate(line, str(operation), context)
+    if line.name == "reconcile" and options & _APPROVING and options <= _APPROVING | _SCOPING:
+        return _approve(line, context)
+    if line.name == "reconcile" and options <= _SCOPING and (url := context.workflows.get("nyl-reconcile")):
+        return Sentence(Workflow(url))
+    if line.name not in _DEPLOYING:
+        return line
+    arguments = " ".join(f"--{option}={value}" if value else f"--{option}" for option, value in line.options)
+    inputs = {"command": line.name, "environment": line.environment, "args": arguments}
+    listed = enumerated(f"`{name}: {value}`" for name, value in inputs.items() if value)
+    return f"a workflow that uses the nyl action with {listed}"
+
+
+def _operate(line: CommandLine, operation: str, context: MarkdownContext) -> str:
+    digests = [digest for approval in line.values("approve") if (digest := approval.partition("=")[2])]
+    identifiers = [*line.values("accept"), *line.values("run"), *digests, line.argument]
+    inputs = {"operation": operation, "environment": line.environment, "unit": "".join(line.values("unit"))}
+    return _with_inputs(context.workflows["nyl-operate"], **inputs, id=identifiers[0], reason="<text>")
+
+
+def _approve(line: CommandLine, context: MarkdownContext) -> str:
+    digests = " ".join(line.digests)
+    if url := approve_url(context):
+        teardown = "true" if not digests and line.has("allow-teardown") else ""
+        return _with_inputs(url, environment=line.environment, digests=digests, teardown=teardown)
+    inputs = [f"`{option}: {value or 'true'}`" for option, value in line.options if option in _APPROVING]
+    return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
+
+
+def _with_inputs(url: str, **inputs: str) -> str:
+    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
+    return Sentence(Workflow(url), f" with {listed}")

@@ -5,11 +5,11 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.rules.approvals import (
     ApprovalSubject,
-    Authorization,
     approval_covers,
     approve_option,
     missing_approval_reason,
 )
+from nyl.engine.rules.permissions import Consent
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from tests.engine.builders import KEY, OTHER_KEY
 
@@ -19,8 +19,8 @@ BY_KEY, BY_PLAN = ApprovalPolicy(), ApprovalPolicy(ApprovalBinding.PLAN)
 REVIEWED = replace(BY_PLAN, require_digest=True)
 UNIT = ApprovalSubject(KEY, policy=BY_KEY)
 GONE = ApprovalSubject(KEY, "uid-1", BY_KEY)
-GIVEN = Authorization(KEY)
-ANOTHER = Authorization(OTHER_KEY)
+GIVEN = Consent(KEY)
+ANOTHER = Consent(OTHER_KEY)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ ANOTHER = Authorization(OTHER_KEY)
     ],
 )
 def test_the_blockers_of_an_execution_or_teardown(
-    subject: ApprovalSubject, approval: Authorization | None, need: str, lacks: str
+    subject: ApprovalSubject, approval: Consent | None, need: str, lacks: str
 ) -> None:
     found = missing_approval_reason(subject, approval, need)
     assert lacks in found
@@ -63,7 +63,7 @@ def test_the_blockers_of_an_execution_or_teardown(
     ],
 )
 def test_only_an_approval_of_just_this_is_recorded(
-    subject: ApprovalSubject, approval: Authorization | None, *, given: bool
+    subject: ApprovalSubject, approval: Consent | None, *, given: bool
 ) -> None:
     assert approval_covers(subject, approval) is given
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
@@ -26,10 +26,10 @@ UNSAFE = replace(PLAIN, safe=False)
 GONE = "the table is gone"
 DIGEST = "sha256:" + "d" * 64
 REPAIRS_NOTHING = RunRules(drift_repair=DriftRepair.MANUAL)
-APPROVED = RunRules(approved={"db": Authorization(KEY)})
-OUTDATED = RunRules(approved={"db": Authorization(OTHER_KEY)})
+APPROVED = RunRules(approved={"db": Consent(KEY)})
+OUTDATED = RunRules(approved={"db": Consent(OTHER_KEY)})
 REPAIRS_APPROVED = replace(REPAIRS_NOTHING, approved=APPROVED.approved)
-REVIEWED = RunRules(approved={"db": Authorization(KEY, DIGEST)})
+REVIEWED = RunRules(approved={"db": Consent(KEY, DIGEST)})
 FORCED = RunRules(only=frozenset({"db"}), reapplied=frozenset({"db"}), reason="rotate")
 
 
@@ -57,7 +57,7 @@ CASES: list[tuple[str, Candidate, RunRules, DecisionStatus, str]] = [
         AWAITING,
         "not safe",
     ),
-    ("another unit approved", drifted(UNSAFE), RunRules(approved={"web": Authorization(KEY)}), AWAITING, "not safe"),
+    ("another unit approved", drifted(UNSAFE), RunRules(approved={"web": Consent(KEY)}), AWAITING, "not safe"),
     ("drifted, manual repair", drifted(), REPAIRS_NOTHING, DRIFTED, "driftRepair: manual"),
     (
         "drifted, manual repair, approved",
@@ -228,7 +228,7 @@ def test_a_unit_that_an_inspection_cleared_runs_again_without_an_approval() -> N
 
 def test_a_decision_reports_why_its_unit_runs() -> None:
     assert permit(drifted(), RunRules()).drifted
-    assert permit(drifted(UNSAFE), APPROVED).approval == Authorization(KEY)
+    assert permit(drifted(UNSAFE), APPROVED).approval == Consent(KEY)
     assert permit(PLAIN, FORCED).forced
     assert not permit(PLAIN, FORCED).drifted
 

@@ -8,7 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recover import accept, retry
-from nyl.engine.rules.approvals import ApprovalSubject, Authorization, approval_covers, missing_approval_reason
+from nyl.engine.rules.approvals import ApprovalSubject, approval_covers, missing_approval_reason
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit, permit_unevaluated
 from nyl.engine.rules.holds import (
     describe_repair,
@@ -20,6 +20,7 @@ from nyl.engine.rules.holds import (
     same_configuration,
     with_repair,
 )
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.agenda import Ended, RunFacts, Started, condition_checkpoint, receipt_checkpoint
 from nyl.engine.run.leaving import teardown_checkpoint
 from nyl.project.resources import DriftRepair
@@ -189,9 +190,9 @@ CURRENT = Candidate("db", KEY, Decision(DecisionStatus.CURRENT), safe=True, drif
 CHANGED = replace(CURRENT, decision=Decision(DecisionStatus.READY, "execution inputs changed"), keyed=False)
 AGAIN = replace(CHANGED, decision=Decision(DecisionStatus.READY, "uncertain", recovering=True))
 BLOCKED = Decision(DecisionStatus.BLOCKED, "net has no current receipt")
-BY_NAME = RunRules(approved={"db": Authorization(KEY)})
-REVIEWED = RunRules(approved={"db": Authorization(KEY, DIGEST)})
-OUTDATED = RunRules(approved={"db": Authorization(OTHER_KEY, DIGEST)})
+BY_NAME = RunRules(approved={"db": Consent(KEY)})
+REVIEWED = RunRules(approved={"db": Consent(KEY, DIGEST)})
+OUTDATED = RunRules(approved={"db": Consent(OTHER_KEY, DIGEST)})
 
 
 @pytest.mark.parametrize("policy", [None, ApprovalPolicy(), ApprovalPolicy(ApprovalBinding.PLAN, True)])
@@ -256,9 +257,9 @@ def test_without_a_key_a_REPAIRED_waits_for_an_approval_too() -> None:
 
 def test_an_approval_of_a_REPAIRED_counts_only_with_a_digest() -> None:
     subject = ApprovalSubject(KEY, repaired=True)
-    assert not approval_covers(subject, Authorization(KEY))
-    assert approval_covers(subject, Authorization(KEY, DIGEST))
-    assert missing_approval_reason(subject, Authorization(OTHER_KEY, DIGEST), repair_approval_reason(REPAIR))
+    assert not approval_covers(subject, Consent(KEY))
+    assert approval_covers(subject, Consent(KEY, DIGEST))
+    assert missing_approval_reason(subject, Consent(OTHER_KEY, DIGEST), repair_approval_reason(REPAIR))
 
 
 def test_a_repair_overrules_what_the_unit_declares() -> None:

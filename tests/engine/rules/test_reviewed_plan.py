@@ -5,7 +5,7 @@ import pytest
 from nyl.core.canonical import digest, keyed_digest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect
-from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import (
     ChangeLimit,
     ReviewDecision,
@@ -238,9 +238,9 @@ def test_a_teardown_waits_until_a_person_has_seen_it(review, shown, reports_dige
     "approval, limit, expected",
     {
         "neither": (None, None, None),
-        "an approval": (Authorization("key", "new"), None, "new"),
+        "an approval": (Consent("key", "new"), None, "new"),
         "a limit": (None, LIMIT, LIMIT),
-        "both": (Authorization("key", "new"), LIMIT, replace(LIMIT, approved="new")),
+        "both": (Consent("key", "new"), LIMIT, replace(LIMIT, approved="new")),
     },
 )
 def test_a_driver_receives_both_the_approved_digest_and_the_limit(approval, limit, expected):

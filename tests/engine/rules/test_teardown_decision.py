@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
 from nyl.engine.rules.teardown import (
     TeardownDecision,
@@ -30,7 +30,7 @@ from tests.engine.rules.tables import OMISSION, REPAIR, REQUESTED, STARTED, tabl
 TWINNED = replace(OMISSION, successor="store")
 BY_KEY = ApprovalPolicy()
 REVIEWED = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
-GIVEN = Authorization(KEY, uid="uid-cache")
+GIVEN = Consent(KEY, uid="uid-cache")
 REPAIRED = observed("cache", receipt(), repair=REPAIR)
 CONVERGE = RecoveryPolicy.CONVERGE
 RETAIN, RELEASE = LeavingEffect.RETAIN, LeavingEffect.RELEASE
@@ -192,7 +192,7 @@ def test_a_teardown_that_could_not_complete_starts_once_an_operator_accepts_that
     ],
 )
 def test_a_teardown_starts_with_an_approval_of_its_incarnation(
-    case: TeardownFacts, approval: Authorization, status: TeardownStatus
+    case: TeardownFacts, approval: Consent, status: TeardownStatus
 ) -> None:
     decision = decide_teardown(case, allow_teardown=True, approval=approval)
     assert decision.status is status

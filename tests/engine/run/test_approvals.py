@@ -5,8 +5,9 @@ import pytest
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport
-from nyl.engine.rules.approvals import Approvals, Authorization
+from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.approvals import Approvable, approval_warnings, bind_approvals, check_named
 from nyl.engine.run.resolver import Resolution
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
@@ -30,23 +31,23 @@ def among(
 
 @pytest.mark.parametrize("status", [WAITS, DecisionStatus.READY, DecisionStatus.CURRENT])
 def test_an_approval_binds_to_the_key_at_first(status: DecisionStatus) -> None:
-    assert bind_approvals(DB, among(status)).executions == {"db": Authorization(KEY)}
+    assert bind_approvals(DB, among(status)).executions == {"db": Consent(KEY)}
 
 
 def test_an_approval_of_a_change_binds_to_its_digest_and_the_key() -> None:
     bound = bind_approvals(Approvals({"db": DIGEST}), among(DecisionStatus.READY))
-    assert bound.executions == {"db": Authorization(KEY, DIGEST)}
+    assert bound.executions == {"db": Consent(KEY, DIGEST)}
 
 
 def test_an_approval_of_a_unit_that_leaves_binds_to_its_incarnation() -> None:
     bound = bind_approvals(Approvals({"old": DIGEST}), among(WAITS, KEY, LEAVING))
-    assert bound.teardowns == {"old": Authorization(OTHER_KEY, DIGEST, "uid-old")}
+    assert bound.teardowns == {"old": Consent(OTHER_KEY, DIGEST, "uid-old")}
     assert bound.executions == {}
 
 
 def test_a_unit_that_changed_its_kind_is_approved_for_the_teardown_of_what_it_was() -> None:
     bound = bind_approvals(DB, among(DecisionStatus.BLOCKED, None, desired("db", lifecycle=LifecycleState.DELETING)))
-    assert (bound.executions, bound.teardowns) == ({}, {"db": Authorization(KEY, None, "uid-db")})
+    assert (bound.executions, bound.teardowns) == ({}, {"db": Consent(KEY, None, "uid-db")})
     assert bound.warnings == ()
 
 
@@ -78,8 +79,8 @@ def test_an_approval_lifts_no_hold_of_a_unit_that_leaves() -> None:
 
 def test_everything_that_waits_is_approved_without_a_digest() -> None:
     bound = bind_approvals(ALL, among(WAITS, KEY, replace(LEAVING, resolved_spec={"approval": "manual"})))
-    assert bound.executions == {"db": Authorization(KEY)}
-    assert bound.teardowns == {"old": Authorization(OTHER_KEY, None, "uid-old")}
+    assert bound.executions == {"db": Consent(KEY)}
+    assert bound.teardowns == {"old": Consent(OTHER_KEY, None, "uid-old")}
 
 
 def test_a_teardown_that_needs_no_approval_is_not_approved_with_everything() -> None:
@@ -90,7 +91,7 @@ def test_a_teardown_that_needs_no_approval_is_not_approved_with_everything() -> 
 def test_a_unit_that_is_inspected_first_is_approved_with_everything_if_it_then_waits(unsafe: bool) -> None:
     decision = Decision(DecisionStatus.READY, "uncertain", inspecting=True, unsafe=unsafe)
     bound = bind_approvals(ALL, Approvable("dev", {"db": Resolution(decision, KEY)}))
-    assert bound.executions == ({"db": Authorization(KEY)} if unsafe else {})
+    assert bound.executions == ({"db": Consent(KEY)} if unsafe else {})
 
 
 @pytest.mark.parametrize(
@@ -103,7 +104,7 @@ def test_nothing_else_is_approved_with_everything(status: DecisionStatus) -> Non
 
 def test_an_explicit_digest_takes_precedence() -> None:
     bound = bind_approvals(Approvals({"db": DIGEST}, everything=True), among())
-    assert bound.executions == {"db": Authorization(KEY, DIGEST)}
+    assert bound.executions == {"db": Consent(KEY, DIGEST)}
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,9 @@
 
 from typing import Any
 
-from nyl.engine.rules.approvals import Approver, ApproverIdentity, Authorization
+from nyl.engine.rules.approvals import Approver, ApproverIdentity
 from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.agenda import AnyOutcome, Ended, RunFacts, Started, audit_details, drift_repaired
 from nyl.units.outcomes import Succeeded
 from tests.engine.builders import BREAKS, DESIRED, KEY, NOW, RUN, S, check, desired, unit
@@ -36,7 +37,7 @@ def test_a_forced_unit_was_not_repaired() -> None:
 
 
 def test_forced_and_approved_units_are_reported_however_they_ended() -> None:
-    reported = audit_details(FACTS, ended("a", BREAKS, forced=True, approval=Authorization(KEY, KEY)), {})
+    reported = audit_details(FACTS, ended("a", BREAKS, forced=True, approval=Consent(KEY, KEY)), {})
     assert reported == {
         "reapplied": {"units": ["a"], "by": "alice", "reason": "rotate"},
         "approvals": {

@@ -7,7 +7,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.rules.approvals import Authorization
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.producers import ProducerReceipt
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import Checkpoint
@@ -262,7 +262,7 @@ def test_an_approval_is_of_the_key_that_the_unit_has_at_first() -> None:
     resolver = estate.resolver()
     key = resolver.resolutions["web"].key
     assert key is not None
-    resolver.approve({"web": Authorization(key)})
+    resolver.approve({"web": Consent(key)})
     assert resolver.ready(None) == ["web"]
     moved = estate.state.observed["db"]
     assert moved.receipt is not None

@@ -10,8 +10,8 @@ from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect, Result
-from nyl.engine.rules.approvals import Authorization
 from nyl.engine.rules.lifecycle import mark_in_progress
+from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, with_teardown_request
 from nyl.engine.run.agenda import AnyOutcome, RunFacts, RunOutcome
 from nyl.project.units import RenderedUnit
@@ -121,9 +121,9 @@ def careful() -> Estate:
     return estate.record(replace(document, resolved_spec={**document.resolved_spec, "approval": "manual"}))
 
 
-def incarnation(estate: Estate, name: str, digest: str | None = None) -> dict[str, Authorization]:
+def incarnation(estate: Estate, name: str, digest: str | None = None) -> dict[str, Consent]:
     document = estate.state.desired[name]
-    return {name: Authorization(document.execution_key, digest, document.unit.uid)}
+    return {name: Consent(document.execution_key, digest, document.unit.uid)}
 
 
 def test_a_teardown_of_a_unit_with_manual_approval_waits_for_it_and_others_continue() -> None:

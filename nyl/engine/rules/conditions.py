@@ -1,0 +1,115 @@
+"""Warn about units that are held, uncertain or failed, and about failed attestations, each with its next step."""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.results import Action, AttestationReport, AttestationStatus, Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.rules.attestations import driver_retest_commands
+from nyl.engine.rules.next_steps import execution_step, retry_command
+from nyl.project.units import SCRIPT_KIND
+
+
+def condition_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
+    """Return the warning for a unit that is uncertain, has failed, or is held with pending work."""
+    stop = unit.stop
+    if stop is None:
+        return None
+    if stop.cause is Cause.UNCERTAIN or unit.verdict is UnitState.UNCERTAIN:
+        return _uncertain_warning(environment, unit, stop)
+    if stop.cause in (Cause.FAILED, Cause.POLICY_DENIED):
+        return _failed_warning(environment, unit, stop)
+    return _held_warning(environment, unit) if stop.cause is Cause.HELD and unit.detail else None
+
+
+def about_teardown(warning: Diagnostic) -> Diagnostic:
+    """Make clear that a retry destroys the unit although it is declared again."""
+    if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED):
+        return warning
+    abandon = command("recover", str(warning.environment), unit=warning.unit, abandon_teardown=True, reason=REASON)
+    return replace(warning, fix=Sentence("to keep the unit, run ", abandon, "; to finish its teardown, ", warning.fix))
+
+
+def with_rollback_fix(warning: Diagnostic) -> Diagnostic:
+    """Add the ways to continue a rollback to the warning about a script that failed in it."""
+    if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
+        return warning
+    fix = Sentence(
+        "to roll back without this unit, run ",
+        command("hold", str(warning.environment), unit=warning.unit, reason=REASON),
+        " and reconcile again, and set `forwardOnly: true` to skip it in future rollbacks; otherwise ",
+        warning.fix,
+    )
+    return replace(warning, fix=fix)
+
+
+def failed_attestations(
+    environment: str,
+    attestations: Iterable[AttestationReport],
+    units: Iterable[UnitReport],
+    verified: Collection[tuple[str, str]] = (),
+) -> Iterator[Diagnostic]:
+    """Yield a warning for each failed attestation, or an error if its unit and name were `verified` just now."""
+    for unit, reports in ((None, attestations), *((row.unit, row.attestations) for row in units)):
+        for report in reports:
+            if report.status is not AttestationStatus.FAIL:
+                continue
+            subject = f"unit {unit}" if unit else f"environment {environment}"
+            option = f" --unit {unit}" if unit else ""
+            attest = f"nyl attest -e {environment}{option} --name {report.name} --result pass"
+            retest = driver_retest_commands(environment, unit) if unit and not report.external else f"`{attest}`"
+            yield Diagnostic(
+                Code.ATTESTATION_FAILED,
+                f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
+                f"deploy a corrected version, or fix the cause and run {retest}",
+                Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
+                environment,
+                unit,
+            )
+
+
+def _held_warning(environment: str, unit: UnitReport) -> Diagnostic:
+    message = Sentence(f"unit {unit.unit} of {environment} is held: ", unit.detail)
+    fix = Sentence("lift the hold with ", command("resume", environment, unit=unit.unit))
+    return Diagnostic(Code.UNIT_HELD, message, fix, Severity.WARNING, environment, unit.unit)
+
+
+def _uncertain_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
+    if stop.needs_consent:
+        fix = Sentence("check what the execution did; ", execution_step(environment, unit.unit, stop))
+    elif stop.lifted_by is not None:
+        fix = Sentence("run ", command("reconcile", environment), ", which recovers the unit")
+    else:
+        retry = retry_command(environment, unit.unit)
+        fix = Sentence("check what the execution did, and run ", retry, " once it is safe to run it again")
+    message = Sentence(f"unit {unit.unit} is uncertain: ", _detail(unit, stop))
+    return Diagnostic(Code.UNIT_UNCERTAIN, message, fix, Severity.WARNING, environment, unit.unit, unit.location)
+
+
+def _failed_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
+    """The fix approves nothing, because the corrected unit has a plan that no one has seen."""
+    from nyl.units.remedies import remedy
+
+    message = Sentence(f"unit {unit.unit} failed: ", _detail(unit, stop))
+    step = remedy(stop.text, unit.category, unit.kind)
+    # Only units that ran have a duration. The others repeat a recorded failure, which may be fixed by now.
+    if unit.verdict in (Result.FAILED, Action.BLOCKED) and unit.duration_ms is None:
+        outcome = "cannot run" if unit.verdict is Action.BLOCKED else "was not run"
+        message = Sentence(f"unit {unit.unit} {outcome}; it failed in an earlier run: ", _detail(unit, stop))
+        step = Sentence(step, " if you have not already")
+    run = command("reconcile", environment)
+    if stop.lifted_by is not None:
+        fix = Sentence(step, ", then run ", run)
+    else:
+        fix = Sentence(step, ", then run ", retry_command(environment, unit.unit), " and ", run)
+        if unit.kind == SCRIPT_KIND:
+            fix = Sentence(fix, "; if the script is safe to repeat, set `idempotent: true` to retry future failures")
+    code = Code.POLICY_DENIED if stop.cause is Cause.POLICY_DENIED else Code.UNIT_FAILED
+    return Diagnostic(code, message, fix, Severity.WARNING, environment, unit.unit, unit.location)
+
+
+def _detail(unit: UnitReport, stop: Stop) -> str:
+    return stop.text if unit.verdict is Action.BLOCKED else unit.detail

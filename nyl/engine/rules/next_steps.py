@@ -1,0 +1,116 @@
+"""Derive the step that lifts a stop.
+
+A step approves only what the reader has seen. It contains a plan's digest if the same report shows that plan, and
+otherwise starts with the command that shows it.
+"""
+
+import shlex
+from collections.abc import Iterable
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command, map_commands
+from nyl.core.structs import replace
+from nyl.engine.model.results import UnitReport
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.rules.reviewed_plan import new_plan_fix
+
+DIGEST = "<digest>"
+"""The placeholder for the digest of a plan that has not been shown."""
+
+_UNREVIEWED = (Cause.OUTSIDE_PLAN, Cause.UNSEEN)
+
+
+def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | None = None) -> str:
+    """Return how to start a stopped execution. `shown_digest` identifies the plan that the report shows."""
+    grant = stop.lifted_by
+    if grant is None:
+        return _without_consent(environment, stop)
+    run = command("reconcile", environment)
+    if grant.reapply:
+        run = run.with_options(unit=unit, reapply=True, reason=REASON)
+    elif stop.cause in _UNREVIEWED:  # The command has no --plan or --shown, so it must not run other units.
+        run = run.with_options(unit=unit)
+    plan = command("plan", environment, unit=unit, reapply=grant.reapply)
+    return _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
+
+
+def teardown_step(
+    environment: str, unit: str, stop: Stop, shown_digest: str | None = None, request: CommandLine | None = None
+) -> str:
+    """Return how to start a stopped teardown. `request` is the `nyl teardown` command to repeat, if any."""
+    grant = stop.lifted_by
+    if grant is None:
+        return _without_consent(environment, stop)
+    run = request or command("reconcile", environment, leaving=stop.cause in _UNREVIEWED)
+    if grant.teardown and stop.cause is Cause.TEARDOWN_NOT_ALLOWED:
+        run = run.with_options(allow_teardown=True)
+    elif grant.teardown:
+        run = run.with_options(allow_teardown_of=unit)
+    plan = command("plan", environment)
+    if request is not None:
+        plan = plan.with_options(teardown=True, unit=request.values("unit"), all=request.has("all"))
+    return _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
+
+
+def approving(run: CommandLine, unit: str, grant: Grant, shown_digest: str | None = None) -> CommandLine:
+    """Add the approval that a unit needs to a command."""
+    if not (grant.approval or grant.teardown):
+        return run
+    digest = (shown_digest or DIGEST) if grant.has_plan else None
+    if grant.approval:
+        run = run.with_options(approve=f"{unit}={digest}" if digest else unit)
+    return replace(run, digests=(f"{unit}={digest or grant.inputs or DIGEST}",))
+
+
+def approval_argument(unit: UnitReport) -> str | None:
+    """Return the value of --approve for a unit, unless it needs none or the report does not show its plan."""
+    grant = unit.stop.lifted_by if unit.stop else None
+    if grant is None or not grant.approval:
+        return None
+    if not grant.has_plan:
+        return unit.unit
+    return f"{unit.unit}={unit.shown_digest}" if unit.shown_digest else None
+
+
+def retry_command(environment: str, unit: str) -> CommandLine:
+    """Return the command that lets a failed or uncertain unit run again."""
+    return command("recover", environment, unit=unit, retry=True, reason=REASON)
+
+
+def newer_commit_step(environment: str) -> str:
+    """Return the fix for work that is left to the run of a newer commit."""
+    run = command("reconcile", environment)
+    on_terminal = Sentence("run `git pull`, then ", run, " (in CI, run the newest commit's job)")
+    return Sentence(Phrase(on_terminal, in_workflow="see the run of the newer commit, which takes over this work"))
+
+
+def with_source_options(
+    diagnostics: Iterable[Diagnostic], environment: str, source: str | None, *, worktree: bool
+) -> tuple[Diagnostic, ...]:
+    """Repeat --source or --worktree in the commands that continue a run. Otherwise they would deploy another commit."""
+    if not (source or worktree):
+        return tuple(diagnostics)
+
+    def repeat(line: CommandLine) -> CommandLine:
+        continues = line.name in ("plan", "reconcile") and line.environment == environment and not line.has("teardown")
+        return line.with_options(source=source and shlex.quote(source), worktree=worktree) if continues else line
+
+    return tuple(replace(each, fix=map_commands(each.fix, repeat)) for each in diagnostics)
+
+
+def _without_consent(environment: str, stop: Stop) -> str:
+    return newer_commit_step(environment) if stop.cause is Cause.NEWER_COMMIT else new_plan_fix(environment)
+
+
+def _reviewed(run: CommandLine, plan: CommandLine, grant: Grant, *, is_shown: bool) -> str:
+    if is_shown:
+        return Sentence("review the reported plan, then run ", run)
+    if not grant.approval:
+        return Sentence("run ", run)
+    if not grant.has_plan:
+        return Sentence("review the unit, then run ", run)
+    where: object = Sentence("with ", plan)
+    if run.name == "reconcile" and not grant.reapply:
+        summary = Sentence("in the summary of ", command("reconcile", run.environment))
+        where = Phrase(Sentence(where), in_workflow=summary)
+    return Sentence("review the change and its digest ", where, ", then run ", run)
