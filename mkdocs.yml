@@ -61,6 +61,7 @@ nav:
   - Operations:
       - Status page: operations/status-page.md
       - Troubleshooting: operations/troubleshooting.md
+      - Why a unit stops: operations/stops.md
       - Failed and interrupted runs: operations/recovery.md
       - Rollback: operations/rollback.md
       - Drift: operations/drift.md

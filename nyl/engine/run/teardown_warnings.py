@@ -140,7 +140,7 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
         if name in record.errors:
             yield from record.errors[name].about(environment=environment, unit=name).diagnostics
         if _changed_kind(document) and name not in deletions.ledger.dropped:
-            yield _kind_change(environment, name, document)
+            yield _kind_change(environment, name, document, decision)
         if decision.stop is not None and decision.status in _WAITS and name not in ended:
             yield _waits(deletions, document, decision.stop, request)
         if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
@@ -153,7 +153,7 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
             yield _still_declared(environment, document)
 
 
-def _kind_change(environment: str, unit: str, document: DesiredUnit) -> Diagnostic:
+def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
     state = "must be deleted before the new kind can start"
     if document.lifecycle is LifecycleState.HELD:
         state, fix = "is held", Sentence("lift its hold with ", command("resume", environment, unit=unit))
@@ -165,6 +165,10 @@ def _kind_change(environment: str, unit: str, document: DesiredUnit) -> Diagnost
             command("state forget", environment, unit=unit),
             " and reconcile again; to undo the change, restore the old kind in source",
         )
+        if decision.status is TeardownStatus.UNPERMITTED:
+            fix = Sentence(
+                fix, "; to destroy the resources, ", Phrase("pass --allow-teardown", in_workflow="approve the teardown")
+            )
     message = f"unit {unit} of {environment} changed its kind; the previous {document.unit.kind} {state}"
     return Diagnostic(Code.UNIT_KIND_CHANGE, message, fix, Severity.WARNING, environment, unit)
 

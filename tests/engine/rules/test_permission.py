@@ -6,8 +6,8 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit
-from nyl.engine.rules.permissions import Consent
-from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
+from nyl.engine.rules.permissions import Ceiling, Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from tests.engine.builders import KEY, OTHER_KEY
@@ -175,7 +175,7 @@ def test_consumers_read_only_a_current_receipt(candidate, rules, readable):
     assert permit(candidate, rules).readable is readable
 
 
-LIMIT = ChangeLimit(DIGEST)
+LIMIT = Permission(Ceiling(DIGEST))
 
 
 @table(
@@ -184,13 +184,17 @@ LIMIT = ChangeLimit(DIGEST)
         "no policy or plan": (CHANGED, RunRules(), None),
         "a reviewed plan": (replace(CHANGED, review=ReviewDecision(limit=LIMIT)), RunRules(), LIMIT),
         "a reviewed plan, approved": (replace(MANUAL, review=ReviewDecision(limit=LIMIT)), APPROVED, LIMIT),
-        "when destructive": (WHEN_DESTRUCTIVE, RunRules(), ChangeLimit(non_destructive=True)),
+        "when destructive": (WHEN_DESTRUCTIVE, RunRules(), Permission(destruction_needs_approval=True)),
         "when destructive, approved": (WHEN_DESTRUCTIVE, APPROVED, None),
-        "when destructive, approved for another key": (WHEN_DESTRUCTIVE, OUTDATED, ChangeLimit(non_destructive=True)),
+        "when destructive, approved for another key": (
+            WHEN_DESTRUCTIVE,
+            OUTDATED,
+            Permission(destruction_needs_approval=True),
+        ),
         "when destructive, with a reviewed plan": (
             replace(WHEN_DESTRUCTIVE, review=ReviewDecision(limit=LIMIT)),
             RunRules(),
-            replace(LIMIT, non_destructive=True),
+            replace(LIMIT, destruction_needs_approval=True),
         ),
     },
 )

@@ -1,9 +1,11 @@
 """Only an approval of the plan's digest waives an `approval` policy, and a `deny` policy cannot be waived."""
 
+from nyl.engine.commands.driver_plans import DriverPlans
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.rules.policies import denial, plan_diagnostics, waiver_reason, with_planned_results, with_waivers
+from nyl.engine.rules.policies import denial, plan_diagnostics, waiver_reason, with_waivers
 from nyl.project.resources import Enforcement
+from nyl.units.outcomes import Planned
 from tests.engine.builders import S, codes
 from tests.engine.rules.tables import table
 
@@ -47,7 +49,8 @@ def test_a_denied_unit_has_not_started_and_needs_no_recovery():
     },
 )
 def test_a_planned_unit_awaits_approval_if_a_waiver_would_let_it_run(checks, planned, expected):
-    assert with_planned_results(UnitReport("db", "OpenTofu", planned), results(checks)).verdict is expected
+    plans = DriverPlans("dev", {"db": Planned("", "new")}, policies={"db": tuple(results(checks))})
+    assert plans.shown(UnitReport("db", "OpenTofu", planned)).verdict is expected
 
 
 @table(

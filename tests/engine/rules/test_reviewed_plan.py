@@ -5,14 +5,13 @@ import pytest
 from nyl.core.canonical import digest, keyed_digest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect
-from nyl.engine.rules.permissions import Consent
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.permissions import Ceiling, Consent, Permission, allowed_change, check_change
 from nyl.engine.rules.reviewed_plan import (
-    ChangeLimit,
     ReviewDecision,
     ReviewedUnit,
-    ShownChanges,
     _Preview,
-    allowed_change,
+    change_limit,
     incarnation_digest,
     limit_teardown_to_shown,
     limit_violation,
@@ -28,6 +27,21 @@ _ACTIONS = {action.value for action in ResourceAction}
 
 def _changes(action):
     return (ResourceChange("web", ResourceAction(action)),) if action else ()
+
+
+def below(*reviewed, **fields):
+    return Permission(Ceiling(*reviewed, **fields))
+
+
+def approved(permission, digest):
+    return allowed_change(Consent("key", digest), permission)
+
+
+def shown(*consents, is_teardown=False):
+    return Permission(consents=consents, destruction_needs_showing=True, is_teardown=is_teardown)
+
+
+WHEN_DESTRUCTIVE, BEHIND = Permission(destruction_needs_approval=True), below(newer_commit="it waits")
 
 
 def _covered(limit):
@@ -72,7 +86,7 @@ def test_a_changed_assumption_covers_only_creations_and_updates(previewed, provi
     ],
 )
 def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, targets, fresh, values, covered):
-    limit = ChangeLimit("old", _changes(reviewed), values={"web": targets})
+    limit = below("old", _changes(reviewed), values={"web": targets})
     assert (not limit_violation(limit, Planned("", "new", None, _changes(fresh), values={"web": values}))) is covered
 
 
@@ -83,29 +97,73 @@ UNSEEN = HARMLESS - {"invoke"}
 @table(
     "limit, covered",
     {
-        "no limit": (ChangeLimit(), _ACTIONS),
-        "the reviewed digest": (ChangeLimit("new"), _ACTIONS),
-        "another digest": (ChangeLimit("old"), set()),
-        "another digest, without values": (ChangeLimit("old", _changes("update")), set()),
-        "another digest, approved": (ChangeLimit("old", _changes("update"), approved="new"), _ACTIONS),
-        "the reviewed digest, but another is approved": (ChangeLimit("new", approved="old"), set()),
-        "previewed actions": (ChangeLimit(resources=_changes("update")), {"update"}),
-        "when destructive": (ChangeLimit(non_destructive=True), HARMLESS),
-        "behind the tip": (ChangeLimit(destruction_refusal="it waits"), HARMLESS),
-        "behind the tip, approved": (ChangeLimit(destruction_refusal="it waits", approved="new"), HARMLESS),
-        "not shown, approved": (ChangeLimit(shown=ShownChanges(), approved="new"), UNSEEN),
-        "a shown replacement": (ChangeLimit(shown=ShownChanges(frozenset(_changes("replace")))), UNSEEN | {"replace"}),
-        "a shown digest": (ChangeLimit(shown=ShownChanges(digests=frozenset({"new"}))), _ACTIONS),
-        "a teardown that was not shown": (ChangeLimit(shown=ShownChanges(exact=True)), set()),
-        "a teardown's shown digest": (
-            ChangeLimit(shown=ShownChanges(digests=frozenset({"new"}), exact=True)),
-            _ACTIONS,
-        ),
+        "no limit": (below(), _ACTIONS),
+        "the reviewed digest": (below("new"), _ACTIONS),
+        "another digest": (below("old"), set()),
+        "another digest, without values": (below("old", _changes("update")), set()),
+        "another digest, approved": (approved(below("old", _changes("update")), "new"), _ACTIONS),
+        "the reviewed digest, but another is approved": (approved(below("new"), "old"), set()),
+        "previewed actions": (below(resources=_changes("update")), {"update"}),
+        "when destructive": (WHEN_DESTRUCTIVE, HARMLESS),
+        "behind the tip": (BEHIND, HARMLESS),
+        "behind the tip, approved": (approved(BEHIND, "new"), HARMLESS),
+        "not shown, approved": (approved(shown(), "new"), UNSEEN),
+        "a shown replacement": (shown(Consent(), Consent(resources=_changes("replace"))), UNSEEN | {"replace"}),
+        "a shown digest": (shown(Consent(digest="old"), Consent(digest="new")), _ACTIONS),
+        "a teardown that was not shown": (shown(is_teardown=True), set()),
+        "a teardown that was only approved": (approved(shown(is_teardown=True), "new"), set()),
+        "a teardown's shown digest": (shown(Consent(digest="new"), is_teardown=True), _ACTIONS),
     },
 )
 def test_a_limit_covers_only_these_actions(limit, covered):
     assert _covered(limit) == covered
-    assert limit.covers_nothing is (limit.shown is not None and not covered)
+    assert limit.covers_nothing is (limit.is_teardown and not covered)
+
+
+@table(
+    "permission, cause",
+    {
+        "behind the tip": (
+            replace(approved(shown(), "old"), ceiling=Ceiling("old", newer_commit="it waits")),
+            Cause.NEWER_COMMIT,
+        ),
+        "outside the plan": (replace(approved(shown(), "old"), ceiling=Ceiling("old")), Cause.OUTSIDE_PLAN),
+        "not shown": (approved(shown(), "old"), Cause.UNSEEN),
+        "another digest is approved": (approved(WHEN_DESTRUCTIVE, "old"), Cause.PLAN_DIFFERS),
+        "when destructive": (WHEN_DESTRUCTIVE, Cause.DESTRUCTIVE),
+    },
+)
+def test_the_stop_that_is_hardest_to_lift_is_reported(permission, cause):
+    stop = check_change(Planned("", "new", None, _changes("delete")), permission)
+    assert (stop.cause, stop.needs_consent) == (cause, cause is not Cause.NEWER_COMMIT)
+
+
+@table(
+    "consent, waives",
+    {
+        "the plan's digest": (Consent("key", "new"), True),
+        "another digest": (Consent("key", "old"), False),
+        "no digest": (Consent("key"), False),
+        "a digest that CI copied": (Consent("key", "new", by_person=False), False),
+        "a plan that was only shown": (Consent(digest="new"), False),
+    },
+)
+def test_only_a_persons_approval_of_the_digest_waives_a_policy(consent, waives):
+    assert Permission(consents=(consent,)).waives_policies(Planned("", "new")) is waives
+
+
+def test_a_publication_that_waited_for_an_image_may_update_but_not_delete():
+    kind = "KubernetesPublication"
+    entry = ReviewedUnit(kind, Action.BLOCKED, inputs_digest="a", may_run=True)
+    assert _covered(review_execution(entry, kind, "key", lambda _: "a", reports_digest=True).limit) == {
+        "create",
+        "update",
+    }
+
+
+def test_the_released_form_of_a_limit_still_applies():
+    assert _covered(change_limit(non_destructive=True, approved="new")) == HARMLESS
+    assert _covered(change_limit(approved="old")) == set()
 
 
 TEXT_ONLY, DESTROYS = Planned("changes", "new"), Planned("changes", "new", ("web",))
@@ -115,17 +173,17 @@ KEEPS = Planned("changes", "new", ())
 @table(
     "limit, planned, stops",
     {
-        "when destructive, unknown changes": (ChangeLimit(non_destructive=True), TEXT_ONLY, True),
-        "when destructive, no changes": (ChangeLimit(non_destructive=True), Planned("", "new"), False),
-        "when destructive, a destruction": (ChangeLimit(non_destructive=True), DESTROYS, True),
-        "when destructive, no destruction": (ChangeLimit(non_destructive=True), KEEPS, False),
-        "behind the tip, a destruction": (ChangeLimit(destruction_refusal="it waits"), DESTROYS, True),
-        "not previewed, a destruction": (ChangeLimit(creates_only=True), DESTROYS, True),
-        "not shown, a destruction": (ChangeLimit(shown=ShownChanges()), DESTROYS, True),
-        "not shown, no destruction": (ChangeLimit(shown=ShownChanges()), KEEPS, False),
-        "the preview listed actions": (ChangeLimit(resources=_changes("update")), TEXT_ONLY, True),
-        "the plan listed no action": (ChangeLimit("old", ()), TEXT_ONLY, True),
-        "an earlier release's digest": (ChangeLimit("old", key="key"), Planned("", keyed_digest("old", "key")), False),
+        "when destructive, unknown changes": (WHEN_DESTRUCTIVE, TEXT_ONLY, True),
+        "when destructive, no changes": (WHEN_DESTRUCTIVE, Planned("", "new"), False),
+        "when destructive, a destruction": (WHEN_DESTRUCTIVE, DESTROYS, True),
+        "when destructive, no destruction": (WHEN_DESTRUCTIVE, KEEPS, False),
+        "behind the tip, a destruction": (BEHIND, DESTROYS, True),
+        "not previewed, a destruction": (below(creates_only=True), DESTROYS, True),
+        "not shown, a destruction": (shown(), DESTROYS, True),
+        "not shown, no destruction": (shown(), KEEPS, False),
+        "the preview listed actions": (below(resources=_changes("update")), TEXT_ONLY, True),
+        "the plan listed no action": (below("old", ()), TEXT_ONLY, True),
+        "an earlier release's digest": (below("old", key="key"), Planned("", keyed_digest("old", "key")), False),
     },
 )
 def test_a_plan_without_resource_actions_is_limited_too(limit, planned, stops):
@@ -135,23 +193,23 @@ def test_a_plan_without_resource_actions_is_limited_too(limit, planned, stops):
 @table(
     "limit, values, stops",
     {
-        "the fresh plan has no values": (ChangeLimit("old", _changes("update"), values={}), None, True),
-        "the reviewed plan has no values": (ChangeLimit("old", _changes("update")), {}, True),
+        "the fresh plan has no values": (below("old", _changes("update"), values={}), None, True),
+        "the reviewed plan has no values": (below("old", _changes("update")), {}, True),
         "an assumed input changed": (
-            ChangeLimit(resources=_changes("replace"), values={}, ignores_updates=True),
+            below(resources=_changes("replace"), values={}, ignores_updates=True),
             {"web": {"/zone": "b"}},
             False,
         ),
     },
 )
 def test_values_are_compared_only_if_both_plans_know_them(limit, values, stops):
-    assert bool(limit_violation(limit, Planned("", "new", None, limit.resources, values=values))) is stops
+    assert bool(limit_violation(limit, Planned("", "new", None, limit.ceiling.resources, values=values))) is stops
 
 
 PLANNED = ReviewedUnit("Any", Action.EXECUTE, "key", "change", "spec", own_inputs_digest="own")
 OTHER_VALUE = replace(PLANNED, execution_key="old")
 PREVIEWED = ReviewedUnit("Any", Action.BLOCKED, inputs_digest="own", may_run=True)
-REFUSED, LIMIT = "refused", ChangeLimit("change", key="key")
+REFUSED, LIMIT = "refused", below("change", key="key")
 
 
 def _result(review):
@@ -167,16 +225,16 @@ def _result(review):
         "another kind": (replace(PLANNED, kind="Other"), REFUSED, REFUSED),
         "planned as blocked": (replace(PLANNED, action=Action.BLOCKED), REFUSED, REFUSED),
         "its spec changed": (replace(PLANNED, inputs_digest="old"), REFUSED, REFUSED),
-        "a producer's value changed": (OTHER_VALUE, replace(LIMIT, key="old"), REFUSED),
+        "a producer's value changed": (OTHER_VALUE, below("change", key="old"), REFUSED),
         "its files changed": (replace(OTHER_VALUE, own_inputs_digest="old"), REFUSED, REFUSED),
         "a value changed, and it has no plan": (replace(OTHER_VALUE, change_digest=None), REFUSED, REFUSED),
         "its plan failed": (
             replace(PLANNED, change_digest=None, plan_error="locked"),
-            ChangeLimit(creates_only=True),
+            below(creates_only=True),
             None,
         ),
         "it has no plan": (replace(PLANNED, change_digest=None), None, None),
-        "waits for a producer": (PREVIEWED, ChangeLimit(creates_only=True), None),
+        "waits for a producer": (PREVIEWED, below(creates_only=True), None),
         "waits for a producer, and its files changed": (replace(PREVIEWED, inputs_digest="old"), REFUSED, REFUSED),
     },
 )
@@ -205,7 +263,7 @@ TEARDOWN = ReviewedUnit("Any", Action.TEARDOWN, change_digest="change", inputs_d
 @table(
     "entry, document, reports_digest, expected",
     {
-        "as planned": (TEARDOWN, desired(), True, ChangeLimit("change")),
+        "as planned": (TEARDOWN, desired(), True, below("change")),
         "as planned, for a script": (TEARDOWN, desired(), False, None),
         "not in the plan": (None, desired(), True, REFUSED),
         "planned as retained": (replace(TEARDOWN, action=Action.RETAIN), desired(), True, REFUSED),
@@ -217,31 +275,23 @@ def test_a_plan_covers_the_teardown_of_one_incarnation(entry, document, reports_
     assert _result(review_deletion(entry, document, LeavingEffect.TEARDOWN, reports_digest=reports_digest)) == expected
 
 
-SEEN = ShownChanges(teardown=True)
+SEEN = Consent(teardown=True)
 
 
 @table(
-    "review, shown, reports_digest, expected",
+    "review, seen, reports_digest, expected",
     {
-        "a script, shown": (ReviewDecision(), SEEN, False, None),
-        "a script, not shown": (ReviewDecision(), ShownChanges(), False, REFUSED),
-        "shown": (ReviewDecision(limit=LIMIT), SEEN, True, replace(LIMIT, shown=SEEN)),
-        "not shown": (ReviewDecision(), ShownChanges(), True, ChangeLimit(shown=ShownChanges(exact=True))),
-        "shown, but not in the plan": (ReviewDecision("why"), SEEN, True, REFUSED),
+        "a script, shown": (ReviewDecision(), [SEEN], False, None),
+        "a script, not shown": (ReviewDecision(), [Consent()], False, REFUSED),
+        "shown": (
+            ReviewDecision(limit=LIMIT),
+            [SEEN],
+            True,
+            replace(shown(SEEN, is_teardown=True), ceiling=LIMIT.ceiling),
+        ),
+        "not shown": (ReviewDecision(), [], True, shown(is_teardown=True)),
+        "shown, but not in the plan": (ReviewDecision("why"), [SEEN], True, REFUSED),
     },
 )
-def test_a_teardown_waits_until_a_person_has_seen_it(review, shown, reports_digest, expected):
-    assert _result(limit_teardown_to_shown(review, shown, reports_digest=reports_digest)) == expected
-
-
-@table(
-    "approval, limit, expected",
-    {
-        "neither": (None, None, None),
-        "an approval": (Consent("key", "new"), None, "new"),
-        "a limit": (None, LIMIT, LIMIT),
-        "both": (Consent("key", "new"), LIMIT, replace(LIMIT, approved="new")),
-    },
-)
-def test_a_driver_receives_both_the_approved_digest_and_the_limit(approval, limit, expected):
-    assert allowed_change(approval, limit) == expected
+def test_a_teardown_waits_until_a_person_has_seen_it(review, seen, reports_digest, expected):
+    assert _result(limit_teardown_to_shown(review, seen, reports_digest=reports_digest)) == expected

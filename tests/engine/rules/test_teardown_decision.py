@@ -4,8 +4,8 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.permissions import Consent
-from nyl.engine.rules.reviewed_plan import ChangeLimit, ReviewDecision
+from nyl.engine.rules.permissions import Ceiling, Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
     TeardownDecision,
     TeardownFacts,
@@ -139,7 +139,7 @@ def test_a_leaving_units_status_with_and_without_allow_teardown(case, with_optio
 
 @table("approval, recorded", {"this incarnation": (GIVEN, GIVEN), "another one": (replace(GIVEN, uid="old"), None)})
 def test_a_teardown_starts_within_its_approval_and_reviewed_limit(approval, recorded):
-    limit = ChangeLimit(KEY)
+    limit = Permission(Ceiling(KEY))
     decision = decide_teardown(facts(review=ReviewDecision(limit=limit)), allow_teardown=True, approval=approval)
     assert (decision.approval, decision.limit) == (recorded, limit)
 

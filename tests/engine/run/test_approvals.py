@@ -5,12 +5,12 @@ import pytest
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.run.approvals import Approvable, approval_warnings, bind_approvals, check_named
 from nyl.engine.run.resolver import Resolution
-from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 from tests.engine.builders import HOLD, KEY, OTHER_KEY, codes, desired
 
@@ -134,18 +134,19 @@ def test_units_that_unit_leaves_out_cannot_be_approved() -> None:
         check_named("dev", DB, frozenset({"web"}))
 
 
-BY_PLAN = ApprovalPolicy(ApprovalBinding.PLAN)
-WAITING = UnitReport("db", "Command", Result.AWAITING_APPROVAL, detail="drifted")
+def waiting(**grant) -> UnitReport:
+    stop = Stop(Cause.APPROVAL, lifted_by=Grant(approval=True, **grant))
+    return UnitReport("db", "Command", Result.AWAITING_APPROVAL, detail="drifted", stop=stop)
 
 
 @pytest.mark.parametrize(
     ("unit", "fix"),
     [
-        (WAITING, "review the unit, then run `nyl reconcile -e dev --approve db`"),
-        (replace(WAITING, approval=BY_PLAN), "the change and its digest with `nyl plan -e dev --unit db`"),
-        (replace(WAITING, approval=BY_PLAN), "`nyl reconcile -e dev --approve db=<digest>`"),
-        (replace(WAITING, change_digest=DIGEST), f"`nyl reconcile -e dev --approve db={DIGEST}`"),
-        (replace(WAITING, forced=True), "`nyl reconcile -e dev --unit db --reapply --reason <text> --approve db`"),
+        (waiting(), "review the unit, then run `nyl reconcile -e dev --approve db`"),
+        (waiting(has_plan=True), "`nyl plan -e dev --unit db`, then run `nyl reconcile -e dev --approve db=<digest>`"),
+        (replace(waiting(has_plan=True), change_digest=DIGEST), "--approve db=<digest>`"),
+        (replace(waiting(has_plan=True), change_digest=DIGEST, changes="plan"), f"--approve db={DIGEST}`"),
+        (waiting(reapply=True), "`nyl reconcile -e dev --unit db --reapply --reason <text> --approve db`"),
     ],
 )
 def test_a_unit_that_waits_is_reported_with_the_command_that_approves_it(unit: UnitReport, fix: str) -> None:

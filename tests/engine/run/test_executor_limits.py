@@ -1,6 +1,6 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
-from nyl.engine.rules.reviewed_plan import ChangeLimit
+from nyl.engine.rules.permissions import Permission
 from nyl.engine.run.executor import apply_within
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
 from tests.units.building import Bench
@@ -15,7 +15,7 @@ def _apply(tmp_path, action, current):
         assert context.approved_digest == "checked"
         return Succeeded() if current == "checked" else AwaitingApproval(current)
 
-    return apply_within(ChangeLimit(non_destructive=True), context, lambda: planned, execute)
+    return apply_within(Permission(destruction_needs_approval=True), context, lambda: planned, execute)
 
 
 def test_a_checked_plan_is_applied_by_its_digest(tmp_path):
