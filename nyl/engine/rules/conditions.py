@@ -96,7 +96,7 @@ def _failed_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnosti
     message = Sentence(f"unit {unit.unit} failed: ", _detail(unit, stop))
     step = remedy(stop.text, unit.category, unit.kind)
     # Only units that ran have a duration. The others repeat a recorded failure, which may be fixed by now.
-    if unit.verdict in (Result.FAILED, Action.BLOCKED) and unit.duration_ms is None:
+    if unit.verdict is Action.BLOCKED or (unit.verdict is Result.FAILED and unit.duration_ms is None):
         outcome = "cannot run" if unit.verdict is Action.BLOCKED else "was not run"
         message = Sentence(f"unit {unit.unit} {outcome}; it failed in an earlier run: ", _detail(unit, stop))
         step = Sentence(step, " if you have not already")

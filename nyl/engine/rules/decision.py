@@ -418,7 +418,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
 
 
 def _grant(candidate: Candidate, grant: Grant, *, reapply: bool) -> Grant:
-    return replace(grant, reapply=reapply, has_plan=candidate.has_plan, inputs=candidate.key)
+    return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
 
 
 def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:

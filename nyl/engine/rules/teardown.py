@@ -208,7 +208,7 @@ def decide_teardown(
     grant = Grant(
         approval=missing is not None,
         teardown=not is_permitted(document),
-        has_plan=facts.has_plan,
+        has_plan=facts.has_plan or facts.replanned is not None,
         inputs=incarnation_digest(document),
     )
     if stop := facts.review.stop:

@@ -137,6 +137,8 @@ def test_the_warning_reports_what_the_next_reconcile_does(
 def test_the_warning_of_a_repaired_unit_reports_its_approval_regardless_of_other_drift() -> None:
     reviewed = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
     for repair in DriftRepair:
-        warning = verify_drift_warning(DriftedUnit("dev", desired(), "gone", True, repair, reviewed, repaired=True))
+        warning = verify_drift_warning(
+            DriftedUnit("dev", desired(), "gone", True, repair, reviewed, repaired=True, has_plan=True)
+        )
         assert "it was repaired with nyl exec" in warning.message
         assert "--approve db=<digest>" in warning.fix

@@ -107,7 +107,8 @@ def test_a_newer_behavior_version_with_the_same_key_changes_nothing() -> None:
 def test_without_a_fingerprint_no_receipt_is_called_current(
     known: ObservedUnit | None, status: DecisionStatus, reason: str
 ) -> None:
-    assert decide_unevaluated(known, MANUAL) == Decision(status, reason)
+    decision = decide_unevaluated(known, MANUAL)
+    assert (decision.status, decision.reason) == (status, reason)
 
 
 def test_an_outdated_receipt_reports_the_known_reasons() -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.drift import drift_of, drift_warnings, outdated_observations
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
@@ -59,12 +60,18 @@ def test_units_without_observations_have_none_to_lose() -> None:
     assert outdated_observations(state(None), {"db": RENEWED}) == {}
 
 
-@pytest.mark.parametrize("verdict", [Result.DRIFTED, UnitState.DRIFTED])
-def test_a_drifted_unit_is_reported_with_what_repairs_it(verdict: Result | UnitState) -> None:
-    (warning,) = drift_warnings("dev", [UnitReport("db", "Command", verdict, detail="drifted: it is gone")])
+@pytest.mark.parametrize(
+    ("verdict", "stop", "options"),
+    [
+        (UnitState.DRIFTED, None, ""),
+        (Result.DRIFTED, Stop(Cause.DRIFTED, lifted_by=Grant(reapply=True)), " --unit db --reapply --reason <text>"),
+    ],
+)
+def test_a_drifted_unit_is_reported_with_what_repairs_it(verdict, stop, options) -> None:
+    (warning,) = drift_warnings("dev", [UnitReport("db", "Command", verdict, detail="it is gone", stop=stop)])
     assert warning.code.value == "NYL-UNIT-DRIFTED"
     assert "drifted: it is gone" in warning.message
-    assert "nyl reconcile -e dev --unit db --reapply --reason <text>" in warning.fix
+    assert f"`nyl reconcile -e dev{options}`" in warning.fix
 
 
 def test_other_units_are_not_reported_as_drifted() -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import Ceiling, Consent, Permission
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
@@ -196,7 +197,7 @@ def test_a_teardown_starts_with_an_approval_of_its_incarnation(
 ) -> None:
     decision = decide_teardown(case, allow_teardown=True, approval=approval)
     assert decision.status is status
-    assert decision.digest == case.replanned
+    assert (decision.cause is Cause.PLAN_DIFFERS) is (case.replanned is not None)
     if status is not TeardownStatus.READY:
         assert decision.reason
 

@@ -25,7 +25,9 @@ def among(
     status: DecisionStatus = WAITS, key: str | None = KEY, *leaving: DesiredUnit, digests: bool = True
 ) -> Approvable:
     """The unit `db` in its initial state, and units that leave."""
-    resolutions = {"db": Resolution(Decision(status, "why"), key)}
+    resolutions = {
+        "db": Resolution(Decision(status, "why", stop=Stop(Cause.DRIFTED, lifted_by=Grant(reapply=True))), key)
+    }
     return Approvable("dev", resolutions, {each.unit.name: each for each in leaving}, lambda _: digests)
 
 

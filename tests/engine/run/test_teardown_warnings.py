@@ -74,7 +74,7 @@ CASES: Mapping[Code, tuple[Callable[[], Conclusion], tuple[str, ...]]] = {
     Code.TEARDOWN_WAITING: (
         behind_one_that_waits,
         (
-            "run `nyl reconcile -e dev --allow-teardown` once the wait is over",
+            "run `nyl reconcile -e dev --allow-teardown-of base` once the wait is over",
             "`nyl teardown -e dev --unit site --confirm-removed`",
         ),
     ),

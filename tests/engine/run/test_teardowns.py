@@ -134,7 +134,7 @@ def test_a_teardown_of_a_unit_with_manual_approval_waits_for_it_and_others_conti
     section = ended.section(Landed(None, None), ())
     (waits,) = [each for each in section.diagnostics if "waits for an approval" in each.message]
     assert waits.code is Code.TEARDOWN_PENDING
-    assert "`nyl reconcile -e dev --allow-teardown --approve careful`" in waits.fix
+    assert "`nyl reconcile -e dev --allow-teardown-of careful --approve careful`" in waits.fix
     assert section.exit is Exit.WAITING
 
 
@@ -160,7 +160,7 @@ def test_a_teardown_that_would_change_something_else_did_not_begin() -> None:
     assert document.deletion is not None
     assert document.deletion.teardown is TeardownProgress.PENDING
     assert estate.state.observed["careful"].teardown is None
-    assert f"--approve careful={OTHER_KEY}" in str(ended.section(Landed(None, None), ()).diagnostics)
+    assert "--approve careful=<digest>" in str(ended.section(Landed(None, None), ()).diagnostics)
 
 
 def test_with_fail_fast_nothing_is_torn_down_after_a_wait_for_an_approval() -> None:

@@ -6,6 +6,7 @@ import nyl
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
+from nyl.engine.rules.decision import failure_stop
 from nyl.engine.rules.teardown import TeardownIntent, with_teardown_request
 from nyl.engine.run.unit_reports import condition_warnings, plan_verdict, status_verdict, unit_order
 from nyl.state.model.documents import LifecycleState, ObservedUnit, TeardownRequested
@@ -215,31 +216,43 @@ def test_an_uncertain_unit_that_waits_for_an_approval_is_still_uncertain() -> No
     assert str(planned(estate).verdict) == "await-approval"
     assert str(status(estate).verdict) == "uncertain"
     (warning,) = condition_warnings("dev", [status(estate)])
-    assert "the next nyl reconcile with --approve db" in warning.fix
+    assert "`nyl reconcile -e dev --approve db`" in warning.fix
 
 
 # Warnings about failed units.
 
 
+def failure(verdict=UnitState.FAILED, category="execution", retryable=True, kind="Command"):
+    stop = failure_stop("x", category, retryable=retryable)
+    return UnitReport("db", kind, verdict, detail="x", category=category, retryable=retryable, stop=stop)
+
+
 def test_a_retryable_failure_points_to_the_next_run_and_another_to_recover() -> None:
-    retryable = UnitReport("db", "Command", UnitState.FAILED, detail="x", retryable=True)
-    final = replace(retryable, retryable=False)
-    current = replace(retryable, verdict=UnitState.CURRENT)
-    warnings = condition_warnings("dev", [retryable, final, current])
+    warnings = condition_warnings("dev", [failure(), failure(retryable=False)])
     assert codes(warnings) == ["NYL-UNIT-FAILED", "NYL-UNIT-FAILED"]
     assert "then run `nyl reconcile -e dev`" in warnings[0].fix
     assert "nyl recover -e dev --unit db" in warnings[1].fix
 
 
+def test_only_a_script_that_needs_an_operator_is_told_about_idempotent() -> None:
+    rows = [failure(retryable=False), failure(), failure(retryable=False, kind="Plugin")]
+    assert ["`idempotent: true`" in each.fix for each in condition_warnings("dev", rows)] == [True, False, False]
+
+
+@pytest.mark.parametrize(("idempotent", "step"), [(True, "`nyl reconcile -e dev`"), (False, "`nyl recover -e dev")])
+def test_an_uncertain_unit_gets_only_the_step_for_its_recovery_policy(idempotent, step) -> None:
+    estate = Estate(unit("db", idempotent=idempotent)).record(desired(), observed(condition=uncertain()))
+    (warning,) = condition_warnings("dev", [status(estate)])
+    assert (step in warning.fix, warning.fix.count("`nyl ")) == (True, 1)
+
+
 def test_the_fix_depends_on_the_failure_category() -> None:
-    failed = UnitReport("db", "Command", UnitState.FAILED, detail="x", category="execution", retryable=True)
-    lacking = replace(failed, category="credentials")
-    fixes = [each.fix for each in condition_warnings("dev", [failed, lacking])]
+    fixes = [each.fix for each in condition_warnings("dev", [failure(), failure(category="credentials")])]
     assert [fix.partition(",")[0] for fix in fixes] == ["fix the error", "set the credentials that the error names"]
 
 
 def test_a_recorded_failure_is_not_reported_as_a_new_one() -> None:
-    recorded = UnitReport("db", "Command", Result.FAILED, detail="x")
+    recorded = failure(Result.FAILED)
     assert [warning.message for warning in condition_warnings("dev", [recorded, replace(recorded, duration_ms=0)])] == [
         "unit db was not run; it failed in an earlier run: x",
         "unit db failed: x",
