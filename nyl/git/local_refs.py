@@ -27,6 +27,18 @@ def list_refs(repository: Repository, *names: str) -> dict[str, str]:
     return parse_refs(repository.checked("for-each-ref", f"--format={REF_FORMAT}", "--", *names)) if names else {}
 
 
+def tags_at(repository: Repository, commit: str) -> dict[str, str]:
+    """Return the lightweight and annotated tags of a commit, by full name."""
+    listing = repository.checked("for-each-ref", f"--format={REF_FORMAT}", f"--points-at={commit}", "refs/tags")
+    return parse_refs(listing)
+
+
+def is_checked_out_by_tag(repository: Repository) -> bool:
+    """Return whether HEAD was last moved by `git checkout refs/tags/NAME`, which actions/checkout runs for a tag."""
+    entry = repository.git("log", "--walk-reflogs", "-1", "--format=%gs", "HEAD", "--").stdout
+    return entry.startswith(b"checkout: ") and b" to refs/tags/" in entry
+
+
 def parse_refs(listing: bytes) -> dict[str, str]:
     """Parse output in REF_FORMAT, which is also the format of `git ls-remote`."""
     lines = (os.fsdecode(line).partition("\t") for line in listing.splitlines())

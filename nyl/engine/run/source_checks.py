@@ -31,6 +31,7 @@ from nyl.git.history import (
     search_history,
     was_on_branch,
 )
+from nyl.git.local_refs import is_checked_out_by_tag, tags_at
 from nyl.git.partial_clones import fetch_trees
 from nyl.git.shallow import boundary
 from nyl.git.worktree.status import base_of
@@ -146,15 +147,21 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     """Return the tip of the source commit's branch if the commit is behind it, and fetch the tip's files.
 
     Call it after `check_source`. Only an implicit source commit in an environment with protected sources has a
-    branch. Raises NYL-REMOTE-UNAVAILABLE.
+    branch, and a checkout at a pushed tag has none. Raises NYL-REMOTE-UNAVAILABLE.
     """
     environment, source = prepared.environment, prepared.source
     is_explicit = source.override is not None or source.is_proposal or source.snapshot is not None
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
     if is_explicit or is_pinned or environment.allow_unprotected_source:
         return None
-    tip = next(iter(newer_tips(SourceRemote(workspace), environment, source.commit, _read_at(snapshot))), None)
-    if tip is not None and not workspace.is_local:
+    remote = SourceRemote(workspace)
+    tip = next(iter(newer_tips(remote, environment, source.commit, _read_at(snapshot))), None)
+    if tip is None:
+        return None
+    # Checked last, because listing the tags takes a round trip.
+    if environment.source.revision is None and _is_tag_checkout(workspace, remote, source.commit):
+        return None
+    if not workspace.is_local:
         fetch_trees(workspace.repository, [tip])
     return tip
 
@@ -165,6 +172,19 @@ def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
     if record is None or not commits or commits[-1] == record.source_commit:
         return None
     return replace(record, source_commit=commits[-1])
+
+
+def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) -> bool:
+    """Return whether the checkout is detached at a pushed tag, and does not belong to a branch's CI job."""
+    if remote.checkout_branch is not None:
+        return False
+    repository = workspace.repository
+    # GITHUB_REF is the workflow's trigger. A workflow that was started on a branch can still check out a tag.
+    if workspace.environ.get("GITHUB_REF", "").startswith("refs/heads/") and not is_checked_out_by_tag(repository):
+        return False
+    if remote.is_embedded:  # Offline, a pushed tag cannot be distinguished from a local one.
+        return bool(tags_at(repository, commit))
+    return commit in remote.matching_tips(["refs/tags/*"]).values()
 
 
 def _replaced_override(
@@ -363,6 +383,8 @@ class _Comparison(Struct, dict=True):
     def _next_step(self) -> str:
         if self._follows is Follows.REVISION:
             return "try again"
+        if _is_tag_checkout(self.workspace, self.remote, self.commit):
+            return f"check out a tag that contains {self.deployed.commit} and try again"
         for tip, ref in self._tips.items():
             return self.remote.update_step(ref, tip)
         if self.workspace.is_local:
