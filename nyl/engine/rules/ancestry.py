@@ -68,6 +68,10 @@ class History(Protocol):
         """Whether the checkout is on a branch, or detached at a branch's tip."""
 
     @property
+    def is_detached_outside_ci(self) -> bool:
+        """Whether a person, not a CI job, checked out the source commit without a branch."""
+
+    @property
     def lacks_deployed_commits(self) -> bool:
         """Whether the source commit's branch has deployed commits that the source commit does not contain."""
 
@@ -121,9 +125,13 @@ def find_rollback(follows: Follows, history: History) -> Rollback | None:
         # An offline clone cannot check which branch the deployed commit is on, so it assumes this one.
         if history.is_unpulled and not history.may_be_override:
             return Rollback.DIVERGED
-    elif follows is Follows.ANY_CHECKOUT and not history.is_on_branch and history.is_older:
-        # Detaching at an older commit, as a rerun of an old CI job does, is not a switch of branches.
-        return Rollback.OLDER
+    elif follows is Follows.ANY_CHECKOUT:
+        # A person chose this commit, whereas a branch or a CI job can be outdated by accident.
+        if history.is_detached_outside_ci:
+            return None
+        # A rerun of an old CI job detaches at an older commit, which is not a switch of branches.
+        if not history.is_on_branch and history.is_older:
+            return Rollback.OLDER
     # This check also finds a diverged commit, which is not an ancestor but would still drop deployed commits.
     if history.lacks_deployed_commits:
         return Rollback.OLDER if history.is_older else Rollback.DIVERGED

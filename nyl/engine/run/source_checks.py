@@ -17,6 +17,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import confirm_reachable, newer_tips
+from nyl.engine.prepare.states import ci_run
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import Follows, find_rollback
 from nyl.engine.rules.ledger import Ledger
@@ -338,6 +339,10 @@ class _Comparison(Struct, dict=True):
     @property
     def is_on_branch(self) -> bool:
         return self.remote.checkout_branch is not None or self.remote.is_branch_tip(self.commit, self.deployed.desired)
+
+    @property
+    def is_detached_outside_ci(self) -> bool:
+        return ci_run(self.workspace.environ) is None and self.remote.checkout_branch is None
 
     @property
     def lacks_deployed_commits(self) -> bool:

@@ -28,6 +28,7 @@ class Facts(Struct):
     is_unpulled: bool = False
     may_be_override: bool = False
     is_on_branch: bool = True
+    is_detached_outside_ci: bool = False
     lacks_deployed_commits: bool = False
 
 
@@ -46,6 +47,8 @@ class Facts(Struct):
         (ANY, Facts(is_unpulled=True), None),
         (ANY, Facts(is_on_branch=False), None),
         (ANY, Facts(is_older=True, is_on_branch=False), Rollback.OLDER),
+        (ANY, Facts(is_older=True, is_on_branch=False, is_detached_outside_ci=True, lacks_deployed_commits=True), None),
+        (PROTECTED, Facts(is_older=True, is_on_branch=False, is_detached_outside_ci=True), Rollback.OLDER),
         (ANY, Facts(is_older=True, lacks_deployed_commits=True), Rollback.OLDER),
         (REVISION, Facts(is_older=True, is_on_branch=False), None),
         (REVISION, Facts(lacks_deployed_commits=True), Rollback.DIVERGED),

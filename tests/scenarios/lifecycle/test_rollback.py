@@ -35,6 +35,7 @@ def test_an_outdated_clone_needs_source_to_roll_back(world: World, unprotected: 
     old, stale = start(world, *(["--depth=1"] if in_ci else []), allowUnprotectedSource=unprotected)
     world.git("push", "-q", "origin", "HEAD:refs/heads/merged")
     if in_ci:
+        world.environ["CI"] = "true"
         world.git("checkout", "-q", "--detach", cwd=stale)
     deploy(world)
     assert_stopped(world, stale)
@@ -53,6 +54,13 @@ def test_a_development_environment_switches_branches(world: World) -> None:
     assert world.reconcile().verdicts()["trial"] == "released"
     world.git("switch", "-q", "--detach", "origin/older")
     assert world.reconcile(environ={"CI_COMMIT_BRANCH": "older"}).verdicts()["seed"] == "released"
+
+
+def test_a_development_environment_runs_an_older_commit_that_a_person_checked_out(world: World) -> None:
+    old, _ = start(world, allowUnprotectedSource=True)
+    deploy(world)
+    world.git("checkout", "-q", old)
+    assert world.reconcile().verdicts()["seed"] == "released"
 
 
 def test_a_local_commit_does_not_replace_a_pull_but_amending_works(world: World) -> None:
