@@ -271,7 +271,7 @@ def publish_command(environment: str, wait_lease: timedelta | None, author: "Ide
     """
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import Form
-    from nyl.engine.commands.state import publish_state
+    from nyl.engine.commands.local_state import publish_state
 
     return run_leased(
         lambda workspace: publish_state(workspace, environment, author, wait_lease),
@@ -300,7 +300,7 @@ def reset_command(environments: tuple[str, ...], reason: str, author: "Identity 
     """
     from nyl.cli.shared.invocation import View, run_operation
     from nyl.cli.shared.output import Form
-    from nyl.engine.commands.state import reset_state
+    from nyl.engine.commands.local_state import reset_state
     from nyl.engine.model.results import ReportKind
 
     names = tuple(dict.fromkeys(environments))

@@ -8,7 +8,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.ids import new_id
-from nyl.engine.commands.state import publish_state, reset_state
+from nyl.engine.commands.local_state import publish_state, reset_state
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.git.remote.local import EmbeddedRemote, LocalCopy
