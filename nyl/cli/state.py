@@ -266,8 +266,8 @@ def check_command(environment: str, output: str) -> "Exit":
 def publish_command(environment: str, wait_lease: timedelta | None, author: "Identity | None", output: str) -> "Exit":
     """Push state changes made with --local to the remote.
 
-    Fails if the remote state has changed since. Results of interrupted local runs are included for the next run to
-    import.
+    If the remote state has changed since, the next run imports the local results. It also imports those of interrupted
+    local runs.
     """
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import Form

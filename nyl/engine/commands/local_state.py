@@ -1,28 +1,54 @@
 """`nyl state publish` and `nyl state reset`: push or discard the results of --local runs."""
 
+import shlex
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
+
+from msgspec import Struct
 
 import nyl
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.states import States, environment_named, runner_name
+from nyl.engine.prepare.states import States, environment_named, runner_name, stored_artifact
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.local_runs import as_run_ref, conflicting_units, lasting_holds
 from nyl.engine.run.transaction import (
     Transaction,
 )
 from nyl.git.config import Identity
+from nyl.git.history import is_ancestor
 from nyl.git.remote.remotes import Remote
 from nyl.git.repository import remote_name
-from nyl.state.admin.local import Dropped, Published, ResetRequest, await_import, drop, publish
+from nyl.state.admin.diverged import DivergedWork, push_runs, read_diverged, write_runs
+from nyl.state.admin.local import Dropped, Published, ResetRequest, await_import, commits_beyond, drop, publish
 from nyl.state.model.commit_message import SOURCE_COMMIT, parse_transition
+from nyl.state.model.documents import Hold
 from nyl.state.model.paths import StateRefs
+from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
+from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
 
 PUBLISH = "state-publish"
 RESET = "state-reset"
+
+
+class _Import(Struct, frozen=True):
+    """An environment's diverged work, in the form that the remote imports."""
+
+    store: StateStore
+    local: StateStore
+    diverged: DivergedWork
+    runs: Mapping[str, RunRef]
+    holds: Mapping[str, Mapping[str, Hold]]
+    """Run -> the holds that it recorded."""
+    conflicts: Sequence[str]
+    """The units that have a result on both sides."""
+    skipped: Sequence[str]
+    """The headlines of the operations that recorded neither a result nor a hold."""
 
 
 def publish_state(
@@ -30,8 +56,9 @@ def publish_state(
 ) -> Report:
     """Push the results of local runs to the state's remote.
 
-    Raises NYL-STATE-UNPUBLISHED if the remote changed, NYL-LEASE-HELD, NYL-LEASE-BROKEN and NYL-PUSH-REFUSED, all
-    without writing.
+    If the remote state has changed since, the results are pushed as runs, which the next run imports. Raises
+    NYL-STATE-UNPUBLISHED if that is impossible, NYL-LEASE-HELD, NYL-LEASE-BROKEN and NYL-PUSH-REFUSED, all without
+    writing.
     """
     identity = commit_identity(workspace, author)
     store = States(workspace).online(environment_named(workspace, environment))
@@ -40,7 +67,9 @@ def publish_state(
         await_import(store, request, wait_lease)
         return _report(environment, PUBLISH, {"commits": 0})
     published = publish(store, request, wait_lease)
-    warnings = (*_missing_sources(workspace, store, published), *_import_warnings(environment, published))
+    if published.has_diverged:
+        return _publish_as_runs(workspace, environment, identity, published)
+    warnings = (*_missing_sources(workspace, store, published.commits), *_import_warnings(environment, published))
     return _report(environment, PUBLISH, _published_details(store.refs, published), warnings)
 
 
@@ -65,6 +94,136 @@ def reset_state(workspace: Workspace, environments: tuple[str, ...], reason: str
     return Report(ReportKind.OPERATION, tuple(sections), operation=RESET, details=details)
 
 
+def _publish_as_runs(workspace: Workspace, environment: str, identity: Identity, published: Published) -> Report:
+    """Push diverged work to run refs, then move the local commits to a backup ref.
+
+    Like a saved run, these refs need no lease: their importer compares them with the state that it finds.
+    """
+    imports = _read_imports(States(workspace), environment)
+    committer = Committer(identity, workspace.clock.now())
+    updates = []
+    for each in imports.values():
+        each.local.access.check_movable()
+        updates += write_runs(each.diverged, each.runs, each.holds, committer)
+    own = imports[environment]
+    push_runs(own.store.access, updates)
+    runner = runner_name(workspace.environ)
+    request = ResetRequest(identity, runner, "published as runs", nyl.__version__, frozenset(imports))
+    backups = [drop(each.store.access, each.local.access, request).kept for each in imports.values()]
+    kept = backups[0] or ""
+    commits = commits_beyond(own.store.access.repository, own.diverged.work.ahead, own.diverged.tips.commits)
+    steps = _update_commands(workspace)
+    review = _log_command(workspace, own.store, kept)
+    warnings = list(_missing_sources(workspace, own.store, commits))
+    for name, each in imports.items():
+        if each.runs:
+            warnings.append(_unimported_warning(name, sorted(each.runs), steps))
+        warnings += (_conflict_warning(name, unit, review) for unit in each.conflicts)
+        if each.skipped:
+            warnings.append(_skipped_warning(name, each.skipped, review))
+    details = _published_details(own.store.refs, replace(published, runs=tuple(sorted(own.runs))))
+    return _report(environment, PUBLISH, {**details, "kept": kept}, tuple(warnings))
+
+
+def _read_imports(states: States, environment: str) -> dict[str, _Import]:
+    """Read an environment's diverged work first, then that of the environments with commits on the same refs."""
+    imports: dict[str, _Import] = {}
+    pending = {environment}
+    while pending:
+        name = min(pending)
+        imports[name] = _read_import(states, name)
+        pending = (pending | imports[name].diverged.environments) - imports.keys()
+    return imports
+
+
+def _read_import(states: States, name: str) -> _Import:
+    declared = environment_named(states.workspace, name)
+    store = states.online(declared)
+    diverged = read_diverged(store.access)
+    store.check_project(diverged.remote)
+    runs: dict[str, RunRef] = {}
+    holds = {}
+    skipped = []
+    for run in diverged.runs:
+        ref = as_run_ref(run, stored_artifact(store))
+        held = lasting_holds(run, diverged.latest)
+        if held:
+            holds[run.record.run] = held
+        if ref.checkpoints or held:
+            runs[run.record.run] = ref
+        # The next reconcile derives the other changes of a reconcile from the source again.
+        elif run.record.operation != "reconcile":
+            skipped.append(run.headline)
+    runs |= diverged.interrupted
+    conflicts = conflicting_units(runs, diverged.remote, store.changed_since(diverged.remote, diverged.base))
+    return _Import(store, states.local(declared), diverged, runs, holds, conflicts, skipped)
+
+
+def _log_command(workspace: Workspace, store: StateStore, ref: str) -> str:
+    """Return the command that lists a ref's commits. A separate state repository has its own Git directory."""
+    repository = store.access.repository
+    options = [] if repository is workspace.repository else [f"--git-dir={repository.git_dir}"]
+    return shlex.join(["git", *options, "log", ref])
+
+
+def _update_commands(workspace: Workspace) -> list[str]:
+    """Return the commands that give the checkout and its remote branch each other's commits.
+
+    A result is imported as a receipt only at a commit that has the inputs it ran with.
+    """
+    remote = SourceRemote(workspace)
+    branch, head = remote.attached_branch, workspace.head
+    if remote.is_embedded or branch is None or head is None:
+        return []
+    try:
+        tips = remote.current_tips(branch)
+        is_pushed = remote.search(head, [branch])
+    except NylError:
+        return []  # the state is already published, and this is only advice
+    target = shlex.join([remote_name(workspace.repository) or "", branch.removeprefix("refs/heads/")])
+    commands = []
+    if tips and not is_ancestor(workspace.repository, tips[0], [head]):
+        commands.append(f"git pull --rebase {target}")
+    if tips and not is_pushed:
+        commands.append(f"git push {target}")
+    return commands
+
+
+def _unimported_warning(environment: str, runs: Sequence[str], steps: Sequence[str]) -> Diagnostic:
+    commands = [f"`{command}`" for command in (*steps, f"nyl reconcile -e {environment}")]
+    return Diagnostic(
+        Code.RUN_UNIMPORTED,
+        f"the remote state has changed since the local work on {environment} began, so that work was published as "
+        f"run {' and run '.join(runs)}, which the next reconcile imports",
+        f"run {', then '.join(commands)}",
+        Severity.WARNING,
+        environment,
+    )
+
+
+def _conflict_warning(environment: str, unit: str, review: str) -> Diagnostic:
+    return Diagnostic(
+        Code.RUN_SUPERSEDED,
+        f"unit {unit} of {environment} has both a local and a remote result; the import keeps only one, and never "
+        "replaces a result that the remote state has recorded",
+        f"review the local result with `{review}` and check the unit's resources; if the unit must not run "
+        f"again, run `nyl recover -e {environment}`, then `nyl hold -e {environment} --unit {unit}`",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
+
+
+def _skipped_warning(environment: str, headlines: Sequence[str], review: str) -> Diagnostic:
+    return Diagnostic(
+        Code.STATE_UNPUBLISHED,
+        f"only results and holds can be imported, so these local operations were not published: {'; '.join(headlines)}",
+        f"review them with `{review}`, and repeat those that still apply after the import",
+        Severity.WARNING,
+        environment,
+    )
+
+
 def _report(
     environment: str, operation: str, details: dict[str, object], warnings: tuple[Diagnostic, ...] = ()
 ) -> Report:
@@ -72,9 +231,9 @@ def _report(
     return Report(ReportKind.OPERATION, (section,), operation=operation, details=details)
 
 
-def _missing_sources(workspace: Workspace, store: StateStore, published: Published) -> tuple[Diagnostic, ...]:
+def _missing_sources(workspace: Workspace, store: StateStore, commits: Sequence[str]) -> tuple[Diagnostic, ...]:
     """Warn about source commits that other clones cannot fetch. Worktree snapshots are published with the state."""
-    records = [parse_transition(store.access.message(commit)) for commit in published.commits]
+    records = [parse_transition(store.access.message(commit)) for commit in commits]
     wanted = dict.fromkeys(
         record.trailers[SOURCE_COMMIT]
         for record in records

@@ -42,7 +42,6 @@ from nyl.state.storage.errors import (
     local_lease_unavailable,
     operation_cancelled,
     push_refused,
-    remote_moved,
     unpublished,
 )
 from nyl.state.storage.writer import Committer
@@ -225,15 +224,19 @@ class Published(Struct, frozen=True):
     tips: Mapping[str, str]
     commits: tuple[str, ...] = ()
     runs: tuple[str, ...] = ()
+    has_diverged: bool = False
+    """Whether nothing was pushed, because the remote has commits that the local copy lacks."""
 
 
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
     Holds the remote's lease so that no run starts from outdated state, but does not import the remote's dead runs.
+    Work that `has_diverged` stays in the local copy; `admin.diverged` publishes it as runs.
+
     Raises NYL-LEASE-HELD during a local or remote run; NYL-LEASE-BROKEN if a local run must be imported first, or a
-    remote one and there is nothing to publish; NYL-STATE-UNPUBLISHED or NYL-STATE-DIVERGED if the remote moved; and
-    push errors. Nothing is written in those cases.
+    remote one and there is nothing to publish; NYL-STATE-DIVERGED if the remote lost commits; and push errors. Nothing
+    is written in those cases.
     """
     access = online.access
     work = local_work(access, access.seen.seen())
@@ -253,7 +256,8 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
             published = _push_under_lease(access, session)
         finally:
             session.abandon()
-    _delete_local_refs(access, work.tips)
+    if not published.has_diverged:
+        _delete_local_refs(access, work.tips)
     return published
 
 
@@ -271,9 +275,8 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     snapshot, refs = session.snapshot, access.refs
     tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
     work = local_work(access, tips)
-    moved = [ref for ref, commit in work.ahead.items() if not is_ancestor(access.repository, tips[ref], [commit])]
-    if moved:
-        raise remote_moved(refs, moved[0], tips[moved[0]], access.remote.description)
+    if not all(is_ancestor(access.repository, tips[ref], [commit]) for ref, commit in work.ahead.items()):
+        return Published(tips, has_diverged=True)
     return Published(tips) if work.is_nothing else _push_work(access, work, RefTips(refs, tips))
 
 
@@ -283,7 +286,7 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
     runs = tuple(sorted(work.runs))
     updates = [
         *(RefUpdate(ref, commit, before.at(ref)) for ref, commit in work.ahead.items()),
-        *_run_updates(work, runs),
+        *run_updates(work),
     ]
     commits = tuple(commits_beyond(access.repository, work.ahead, before.commits))
     result = access.push(updates, "local work")
@@ -296,12 +299,12 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
     return Published({ref: tips[ref] for ref in refs.state if ref in tips}, commits, runs)
 
 
-def _run_updates(work: LocalWork, runs: tuple[str, ...]) -> list[RefUpdate]:
+def run_updates(work: LocalWork) -> list[RefUpdate]:
     """Return the updates that publish unimported runs, their holds, and evidence refs."""
     tips = work.tips
     kinds = {
-        RunRefKind.RUNS: frozenset(runs),
-        RunRefKind.SIGNALS: frozenset(runs),
+        RunRefKind.RUNS: frozenset(work.runs),
+        RunRefKind.SIGNALS: frozenset(work.runs),
         RunRefKind.EVIDENCE: frozenset(tips.of_runs(RunRefKind.EVIDENCE)),
     }
     found = ((tips.refs.parse_run(ref), ref, commit) for ref, commit in tips.commits.items())

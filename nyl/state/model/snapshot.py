@@ -83,6 +83,15 @@ class StateSnapshot(Struct, frozen=True):
         return record.settled if record.settled.receipts == receipts_digest(self.observed, record.ownership) else None
 
 
+class LocalRun(Struct, frozen=True):
+    """A run in the local copy of a state, with the state before and after its transition."""
+
+    record: RunRecord
+    headline: str
+    before: StateSnapshot
+    after: StateSnapshot
+
+
 class Batch(Struct, frozen=True):
     """One push to the run ref: the results of finished units and the start records of the next ones.
 

@@ -420,12 +420,12 @@ def local_lease_unavailable(refs: StateRefs, claim: LeaseAssessment) -> NylError
 
 
 def remote_moved(refs: StateRefs, ref: str, tip: str, remote: str) -> NylError:
-    """Return the error for local work that has diverged from the remote."""
+    """Return the error for local work that has diverged from the remote, and cannot be imported as runs."""
     environment = refs.environment
     return NylError(
         Code.STATE_UNPUBLISHED,
-        f"{ref} moved to {tip} at {remote} after the local work on {environment} began, and the two histories cannot "
-        "be merged. Nothing was published.",
+        f"The local work on {environment} does not contain {ref} ({tip}) of {remote}. It cannot be imported, because "
+        "it creates, moves, deletes or manually edits a state. Nothing was published.",
         f"review the local work with `nyl history -e {environment} --local`, then drop it with `nyl state reset -e "
         f"{environment} --reason <text>`, which lists the affected units and keeps the commits; before you reconcile, "
         "hold any unit that must not run again",

@@ -102,17 +102,6 @@ def test_work_on_an_unpushed_commit_is_published_with_a_warning(offline: World) 
     assert "NYL-SOURCE-UNREACHABLE" in offline.report("state", "publish", "-e", "dev").codes
 
 
-def test_a_remote_that_moved_takes_nothing_and_nothing_is_lost(offline: World) -> None:
-    other = offline.clone("other")
-    offline.reconcile(cwd=other)
-    before, local = offline.refs(), offline.git("for-each-ref", "refs/heads/nyl", "refs/nyl")
-    rejected = offline.report("state", "publish", "-e", "dev", exits=1)
-    assert "NYL-STATE-UNPUBLISHED" in rejected.codes
-    assert "nyl state reset -e dev" in rejected.diagnostics[0]["fix"]
-    assert offline.refs() == before
-    assert offline.git("for-each-ref", "refs/heads/nyl", "refs/nyl") == local
-
-
 def test_a_reset_drops_the_work_and_keeps_its_commits(offline: World) -> None:
     local = offline.git("rev-parse", "refs/heads/nyl/dev/observed")
     details = offline.report("state", "reset", "-e", "dev", "--reason", "only tried").json["details"]
@@ -221,7 +210,7 @@ def test_nothing_is_published_under_a_run_of_the_remote(offline: World) -> None:
     assert offline.refs() == before
     gate.unlink()
     assert process.wait() == 0
-    assert "NYL-STATE-UNPUBLISHED" in offline.report("state", "publish", "-e", "dev", exits=1).codes
+    offline.nyl("state", "publish", "-e", "dev")
 
 
 def test_local_fixes_continue_locally(reconciled: World) -> None:

@@ -1,0 +1,102 @@
+"""Turn the runs in a state's local copy into run refs, so that a remote which has moved imports them as saved runs.
+
+A run ref can contain results and holds. `rules.takeover` decides their outcome, as it does for any dead run.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+
+from nyl.core.structs import replace
+from nyl.engine.rules.holds import lift_hold
+from nyl.engine.rules.takeover import inherited_entries
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import Data, DesiredUnit, Hold, ObservedUnit, Work
+from nyl.state.model.snapshot import LocalRun, RunRef, StateSnapshot, with_stored_names
+
+ReadArtifact = Callable[[StateSnapshot, str, str], Data]
+"""Reads an artifact from a snapshot by unit and artifact name."""
+
+
+def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
+    """Return the run ref that a local run would have left if it had stopped before its transition commit."""
+    desired: dict[str, DesiredUnit] = {}
+    checkpoints: dict[str, Checkpoint] = {}
+    for unit, document in _removed_units(run):
+        desired[unit] = document
+        checkpoints[unit] = Checkpoint(ObservedUnit(document.unit), work=Work.TEARDOWN, removed=True)
+    approvals = {}
+    for unit, observed in _new_results(run):
+        desired[unit] = run.after.desired[unit]
+        checkpoints[unit] = _checkpoint(run.after, unit, read_artifact)
+        if observed.receipt and observed.receipt.run == run.record.run and observed.receipt.approval:
+            approvals[unit] = observed.receipt.approval
+    # Holds are sent separately, because the remote or a later local operation may have lifted these.
+    desired = {unit: lift_hold(document) for unit, document in desired.items()}
+    return RunRef("", replace(run.record, approvals=approvals), desired, checkpoints)
+
+
+def lasting_holds(run: LocalRun, latest: StateSnapshot) -> dict[str, Hold]:
+    """Return the holds that a local run recorded, and that the `latest` local state still has."""
+    before, after, remaining = map(_holds, (run.before, run.after, latest))
+    return {unit: hold for unit, hold in after.items() if unit not in before and remaining.get(unit) == hold}
+
+
+def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed: frozenset[str]) -> list[str]:
+    """Return the units with a local result and a different one on the remote, either recorded or on a run ref.
+
+    `changed` lists the units whose observed documents changed on the remote since the local work began.
+    """
+    others = {run: ref for run, ref in remote.runs.items() if run not in runs}
+    contested = changed | inherited_entries(with_stored_names(others, remote), ()).keys()
+    conflicts = []
+    for unit, (entry, *_) in inherited_entries(with_stored_names(runs, remote), ()).items():
+        if unit in contested and not _is_recorded(entry.checkpoint, remote.observed.get(unit)):
+            conflicts.append(unit)
+    return sorted(conflicts)
+
+
+def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
+    """Yield the last documents of the incarnations that were torn down, released or forgotten."""
+    known = {document.unit.uid for document in run.before.desired.values()}
+    remaining = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
+    for unit, document in run.before.desired.items():
+        if document.unit.uid is None or document.unit.uid in remaining.values():
+            continue
+        # A renamed unit may have replaced this record. The importer repeats that rename.
+        if unit not in remaining or remaining[unit] not in known:
+            yield unit, document
+
+
+def _new_results(run: LocalRun) -> Iterator[tuple[str, ObservedUnit]]:
+    """Yield the observed documents with a new receipt, condition, teardown wait or repair. A rename is not a result."""
+    earlier = {observed.unit.uid: _results(observed) for observed in run.before.observed.values()}
+    for unit, observed in run.after.observed.items():
+        known = earlier.get(observed.unit.uid, [])
+        if any(result not in known for result in _results(observed)):
+            yield unit, observed
+
+
+def _results(observed: ObservedUnit) -> list[object]:
+    # Other fields of a receipt can change without an execution, such as an output that became sensitive.
+    execution = (observed.receipt.run, observed.receipt.execution_key) if observed.receipt else None
+    return [result for result in (execution, observed.condition, observed.teardown, observed.repair) if result]
+
+
+def _checkpoint(state: StateSnapshot, unit: str, read_artifact: ReadArtifact) -> Checkpoint:
+    observed = state.observed[unit]
+    work = Work.TEARDOWN if observed.teardown else Work.EXECUTION
+    if observed.condition is not None:
+        work = observed.condition.work
+    # A failure carries the artifacts of its last receipt, which the remote may lack too.
+    names = observed.receipt.artifacts if observed.receipt else ()
+    artifacts = {name: read_artifact(state, unit, name) for name in names}
+    return Checkpoint(observed, artifacts, work=work, attestations=state.attestations.get(unit))
+
+
+def _holds(state: StateSnapshot) -> dict[str, Hold]:
+    return {unit: replace(document.hold, pending=None) for unit, document in state.desired.items() if document.hold}
+
+
+def _is_recorded(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    if checkpoint is None:
+        return False
+    return observed is None if checkpoint.removed else observed == checkpoint.observed

@@ -1,0 +1,120 @@
+"""Local results are published as runs, and imported like saved runs, if the remote state has changed since."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from tests.support.process.processes import Invocation
+from tests.support.worlds.world import World
+
+APPROVED = ("--local", "--approve-all")
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> World:
+    world = World(tmp_path).environment().unit("seed", teardown=["true"]).unit("web").initialise()
+    world.reconcile()
+    return world.forget()
+
+
+def deploy_in_ci(world: World, unit: str = "web", *environments: str) -> None:
+    """Change a unit in another clone, and deploy only that unit."""
+    clone = world.clone("ci")
+    with (clone / f"scripts/{unit}.sh").open("a") as script:
+        script.write("# changed in CI\n")
+    world.git("commit", "-qam", "Change in CI", cwd=clone)
+    world.git("push", "-q", cwd=clone)
+    world.reconcile(*environments, "--unit", unit, cwd=clone)
+    world.forget()
+
+
+def publish(world: World) -> Invocation:
+    return world.report("state", "publish", "-e", "dev")
+
+
+def follow_fix(world: World, report: Invocation, code: str, exits: int = 0) -> Invocation:
+    """Run the commands of a diagnostic's fix, and return the last one's report."""
+    (fix,) = (each["fix"] for each in report.diagnostics if each["code"] == code)
+    for program, *arguments in map(shlex.split, re.findall("`(.*?)`", fix)):
+        if program == "git":
+            world.git(*arguments)
+        else:
+            report = world.report(*arguments, exits=exits)
+    return report
+
+
+def test_results_of_different_units_are_all_kept(world: World) -> None:
+    world.unit("seed", writes={"rows": 1}, teardown=["true"]).commit(push=False)
+    world.reconcile(*APPROVED)
+    world.unit("job").commit(push=False)
+    world.reconcile(*APPROVED)
+    deploy_in_ci(world)
+    imported = follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED")
+    assert imported.verdicts() == {"job": "imported", "seed": "imported", "web": "current"}
+    assert world.stored("observed/units/seed.yaml")["receipt"]["outputs"] == {"rows": 1}
+    assert set(world.reconcile("--local").verdicts().values()) == {"current"}
+    assert world.ran() == []
+    assert not [ref for ref in world.refs() if ref.startswith("refs/nyl/")]
+    world.nyl("state", "check", "-e", "dev")
+
+
+def test_a_unit_that_ran_on_both_sides_keeps_the_remote_result_with_a_warning(world: World) -> None:
+    world.reconcile(*APPROVED, "--unit", "web", "--reapply", "--reason", "outage")
+    deploy_in_ci(world)
+    recorded = world.stored("observed/units/web.yaml")
+    published = publish(world)
+    assert [each["unit"] for each in published.diagnostics if each["code"] == "NYL-RUN-SUPERSEDED"] == ["web"]
+    assert "Nyl-Local" in world.git("log", published.json["details"]["kept"] + "^@")
+    follow_fix(world, published, "NYL-RUN-UNIMPORTED")
+    assert (world.stored("observed/units/web.yaml"), world.ran()) == (recorded, [])
+    follow_fix(world, published, "NYL-RUN-SUPERSEDED")
+
+
+def test_a_failure_keeps_the_local_success_before_it(world: World) -> None:
+    world.unit("seed", writes={"rows": 1}).commit()
+    world.reconcile(*APPROVED)
+    world.unit("seed", writes={"rows": 2}, script="exit 1").commit()
+    world.reconcile(*APPROVED, exits=3)
+    deploy_in_ci(world)
+    assert follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED", exits=3).verdicts()["seed"] == "failed"
+    assert world.stored("observed/units/seed.yaml")["receipt"]["outputs"] == {"rows": 1}
+    assert world.ran() == []
+
+
+def test_teardowns_and_holds_are_imported_and_other_operations_are_listed(world: World) -> None:
+    world.unit("job").unit("cache").remove("units/seed.yaml").commit()
+    world.reconcile(*APPROVED, "--allow-teardown")
+    world.nyl("hold", "-e", "dev", "--unit", "job", "--unit", "cache", "--local")
+    world.nyl("resume", "-e", "dev", "--unit", "cache", "--local")
+    deploy_in_ci(world)
+    published = publish(world)
+    assert "NYL-STATE-UNPUBLISHED" in published.codes
+    imported = follow_fix(world, published, "NYL-RUN-UNIMPORTED", exits=2)
+    assert imported.verdicts() == {"cache": "imported", "job": "held", "seed": "removed", "web": "current"}
+    assert world.stored("observed/units/job.yaml")["receipt"]
+    assert world.ran() == []
+
+
+def test_an_interrupted_local_run_follows_the_local_runs_before_it(world: World) -> None:
+    world.unit("job", script='test "$1" = 1 || { kill -TERM $PPID; sleep 60; }', arguments=["1"]).commit()
+    world.reconcile(*APPROVED)
+    world.unit("job", script='test "$1" = 1 || { kill -TERM $PPID; sleep 60; }', arguments=["2"]).commit()
+    assert world.start_installed("reconcile", "-e", "dev", *APPROVED).wait() == 4
+    deploy_in_ci(world)
+    assert follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED", exits=4).verdicts()["job"] == "uncertain"
+
+
+def test_environments_on_a_shared_branch_are_published_together(tmp_path: Path) -> None:
+    world = World(tmp_path)
+    for name in ("dev", "staging"):
+        world.environment(name, state={"desiredRef": "nyl/state", "observedRef": "nyl/state", "path": name})
+    world.unit("seed").unit("web").initialise("dev", "staging")
+    for name in ("dev", "staging"):
+        world.reconcile("-e", name, *APPROVED, "--unit", "seed")
+    deploy_in_ci(world, "web", "-e", "staging")
+    publish(world)
+    world.git("pull", "-q", "origin", "main")
+    assert world.reconcile("-e", "staging").verdicts("staging") == {"seed": "imported", "web": "current"}
+    assert world.reconcile().verdicts() == {"seed": "imported", "web": "executed"}
