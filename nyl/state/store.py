@@ -1,6 +1,6 @@
 """The entry point to an environment's state: reading, initialising and leasing it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,7 @@ from nyl.project.resources import StateLocation
 from nyl.state.model.coordination import Lease, is_foreign
 from nyl.state.model.documents import Data, Hold, StateRecord
 from nyl.state.model.paths import RunRefKind, StatePaths, StateRefs
-from nyl.state.model.snapshot import RunRef, StateSnapshot
+from nyl.state.model.snapshot import Renaming, RunRef, StateSnapshot
 from nyl.state.storage.access import SeenRefs, StateAccess
 from nyl.state.storage.coordination import CoordinationReader, RefTips, delete_command
 from nyl.state.storage.errors import foreign_run
@@ -162,6 +162,25 @@ class StateStore:
         """Return the units whose observed documents changed between `observed_commit` and the snapshot."""
         self._access.fetch_earlier([observed_commit])
         return self._access.documents.changed_since(observed_commit, snapshot.observed_commit)
+
+    def results_since(self, snapshot: StateSnapshot, observed_commit: str, runs: Iterable[RunRef]) -> frozenset[str]:
+        """Like `changed_since`, but ignore renames for the incarnations that these runs started.
+
+        A rename rewrites the observed documents of a unit and its consumers, although neither has a new result.
+        """
+        access = self._access
+        changed = self.changed_since(snapshot, observed_commit)
+        has_renames = any(changed.intersection(document.former_names) for document in snapshot.desired.values())
+        if not has_renames or access.repository.resolve(observed_commit) is None:
+            return changed
+        earlier = access.documents.state(observed_commit, observed_commit).observed
+        names = {document.unit.uid: unit for unit, document in snapshot.observed.items() if document.unit.uid}
+        renames = {old: new for old, each in earlier.items() if (new := names.get(each.unit.uid or "", old)) != old}
+        renamed = Renaming(snapshot.environment, renames).snapshot(replace(snapshot, observed=earlier)).observed
+        started = {document.unit.uid for ref in runs for document in ref.desired.values()}
+        return changed - {
+            unit for unit, each in snapshot.observed.items() if each.unit.uid in started and renamed.get(unit) == each
+        }
 
     def initialize(self, founder: "InitRequest") -> StateRecord:
         """Create the state. Raises NYL-STATE-EXISTS and NYL-PUSH-REFUSED."""

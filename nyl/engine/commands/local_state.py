@@ -155,7 +155,8 @@ def _read_import(states: States, name: str) -> _Import:
         elif run.record.operation != "reconcile":
             skipped.append(run.headline)
     runs |= diverged.interrupted
-    conflicts = conflicting_units(runs, diverged.remote, store.changed_since(diverged.remote, diverged.base))
+    changed = store.results_since(diverged.remote, diverged.base, runs.values())
+    conflicts = conflicting_units(runs, diverged.remote, changed)
     return _Import(store, states.local(declared), diverged, runs, holds, conflicts, skipped)
 
 
