@@ -145,7 +145,7 @@ def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset
     # Without the commit that the run read, any recorded result may be the newer one.
     if ref.record.read_observed is None:
         return frozenset(units & snapshot.observed.keys())
-    return frozenset(units & store.changed_since(snapshot, ref.record.read_observed))
+    return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
 
 
 def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:

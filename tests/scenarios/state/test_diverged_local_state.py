@@ -72,6 +72,14 @@ def test_a_unit_that_ran_on_both_sides_keeps_the_remote_result_with_a_warning(wo
     follow_fix(world, published, "NYL-RUN-SUPERSEDED")
 
 
+def test_a_rename_on_the_remote_does_not_supersede_a_local_result(world: World) -> None:
+    world.remove("units/seed.yaml").unit("data", movedFrom="seed").commit()
+    world.reconcile(*APPROVED)
+    deploy_in_ci(world)
+    imported = follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED")
+    assert (imported.verdicts(), world.ran()) == ({"data": "imported", "web": "current"}, [])
+
+
 def test_a_failure_keeps_the_local_success_before_it(world: World) -> None:
     world.unit("seed", writes={"rows": 1}).commit()
     world.reconcile(*APPROVED)
