@@ -306,6 +306,7 @@ def test_each_operation_runs_the_matching_command(world: World, runner: Runners)
     assert operate("recover").code == 0
     assert operate("resume", "a").code == 0
     assert "NYL-RECOVER" in operate("recover-accept", "a", id="1").text
+    assert "no attempt since its last success" in operate("recover-unchanged", "a").text
     assert "NYL-RECOVER" in operate("abandon-teardown", "a").text
     assert "NYL-UNIT-UNKNOWN" in operate("state-forget", "b").text
     assert (operate("hold").code, operate("anything").code) == (1, 1)
