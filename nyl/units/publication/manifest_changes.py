@@ -64,7 +64,7 @@ def manifest_diffs(old: _Files, new: _Files) -> Iterator[str]:
     paths = sorted(old.keys() | new.keys(), key=lambda path: (path not in new, path not in old, path))
     room, omitted = _MAX_CHARACTERS, len(paths)
     for path in paths[:_MAX_DIFFS]:
-        diff = _diff(path, old.get(path), new.get(path))
+        diff = redacted_diff(path, old.get(path), new.get(path))
         if len(diff) <= room:
             room, omitted = room - len(diff), omitted - 1
             yield diff
@@ -72,7 +72,8 @@ def manifest_diffs(old: _Files, new: _Files) -> Iterator[str]:
         yield f"{counted(omitted, 'diff')} not shown; run `nyl diff-tree` to see all changes\n"
 
 
-def _diff(path: str, old: bytes | None, new: bytes | None) -> str:
+def redacted_diff(path: str, old: bytes | None, new: bytes | None) -> str:
+    """Return a file's unified diff without Secret data, or a notice if it cannot be checked for Secrets."""
     before, after = _parse(path, old), _parse(path, new)
     if (old is not None and before is None) or (new is not None and after is None):
         return f"{path}: diff not shown, because the file is not a single Kubernetes object\n"
