@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
 from nyl.kubernetes.model.differences import file_difference
 
@@ -32,7 +33,8 @@ def compared(files: dict[str, tuple[str | None, str | None]], **details: Any) ->
         for each in found
     ]
     reported = {"against": "published", "base": "6" * 40, "edited": [], "unchanged": 7}
-    return _report("diff-tree", {**reported, "differences": differences, **details})
+    report = _report("diff-tree", {**reported, "differences": differences, **details})
+    return replace(report, redacted_diffs={each.path: each.diff for each in found})
 
 
 def _report(operation: str, details: dict[str, Any]) -> Report:

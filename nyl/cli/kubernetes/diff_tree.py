@@ -47,11 +47,12 @@ def command(
     if source_ref is not None and against != "source":
         raise click.UsageError("--source-ref requires --against source.")
     from nyl.cli.shared.invocation import View, run_leased
-    from nyl.cli.shared.output import Form
+    from nyl.cli.shared.output import Form, TargetForm
     from nyl.engine.trees.commands import DIFF, diff_tree
     from nyl.engine.trees.requests import Against, DiffTreeRequest
     from nyl.report.trees import difference_text, statistics_text
 
-    request = DiffTreeRequest(tree.target, tree.options, Against(against), source_ref, detailed_exitcode)
+    redacts = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)
+    request = DiffTreeRequest(tree.target, tree.options, Against(against), source_ref, detailed_exitcode, redacts)
     view = View(Form(output), targets, as_text=statistics_text if stats else difference_text)
     return run_leased(lambda workspace: diff_tree(workspace, request), view, DIFF)

@@ -464,6 +464,8 @@ class Report(Struct, frozen=True):
     """ValidateReport: the DeploymentTargets that were checked."""
     unit_count: int = 0
     """ValidateReport: the number of unit declarations that the checked environments select."""
+    redacted_diffs: Mapping[str, str] = {}
+    """diff-tree: each file's diff without Secret data. Computed only for Markdown, which shows no other diff."""
     facts: Facts | None = None
     """Read only for a terminal or the HTML page."""
     activity: Activity | None = None

@@ -42,6 +42,7 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.kubernetes.rendering.compiler import compile_target
 from nyl.kubernetes.rendering.plan import plan_target
 from nyl.kubernetes.sources.includes import source_changes
+from nyl.units.publication.manifest_changes import redacted_diff
 
 RENDER = "render-tree"
 DIFF = "diff-tree"
@@ -343,13 +344,15 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     removed = [path for path in before if path not in new.files]
     added = [path for path in new.files if path not in before]
     old_contents = old.contents.read_many([*changed, *removed]) if old else {}
-    differences = _differences(old_contents, new.contents.read_many([*changed, *added]))
+    new_contents = new.contents.read_many([*changed, *added])
+    differences = _differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
     details |= _publication_details(trees.publication)
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
     if old and differences:
         warnings += move_warnings(new, before.keys(), old.contents.read_many, old.target.publication.prefix)
-    return difference_report(new, differences, details, warnings, exit_hint=_exit(request, bool(differences)))
+    report = difference_report(new, differences, details, warnings, exit_hint=_exit(request, bool(differences)))
+    return _with_redacted_diffs(report, request, old_contents, new_contents)
 
 
 def _revision(workspace: Workspace, request: DiffTreeRequest) -> str:
@@ -379,6 +382,15 @@ def _differences(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[Fil
     return [file_difference(path, old.get(path), new.get(path)) for path in sorted(old.keys() | new.keys())]
 
 
+def _with_redacted_diffs(
+    report: Report, request: DiffTreeRequest, old: Mapping[str, bytes], new: Mapping[str, bytes]
+) -> Report:
+    if not request.redacts:
+        return report
+    diffs = {path: redacted_diff(path, old.get(path), new.get(path)) for path in old.keys() | new.keys()}
+    return replace(report, redacted_diffs=diffs)
+
+
 def _exit(request: DiffTreeRequest, differs: bool) -> Exit:
     return Exit.WAITING if differs and request.detailed_exitcode else Exit.OK
 
@@ -388,7 +400,7 @@ def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report
     update = published_update(tree, published, published.index.owner if published.index else None)
     changes = update.changes
     old = published.read_many((*changes.changed, *changes.removed))
-    differences = _differences(old, tree.contents.read_many(changes.written))
+    new = tree.contents.read_many(changes.written)
     details = {
         "against": request.against.value,
         "place": update.place,
@@ -398,7 +410,8 @@ def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report
     }
     exit_hint = _exit(request, not update.is_empty)
     warnings = [*as_warnings(_refusals(trees, update)), *published_move_warnings(tree, published, update)]
-    return difference_report(tree, differences, details, warnings, exit_hint=exit_hint)
+    report = difference_report(tree, _differences(old, new), details, warnings, exit_hint=exit_hint)
+    return _with_redacted_diffs(report, request, old, new)
 
 
 def _refusals(trees: TargetTrees, update: TreeUpdate) -> tuple[Diagnostic, ...]:

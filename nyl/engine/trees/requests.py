@@ -47,6 +47,8 @@ class DiffTreeRequest(TreeRequest):
     """The base revision for `Against.SOURCE`."""
     detailed_exitcode: bool = False
     """Exit with code 2 if there are differences."""
+    redacts: bool = False
+    """Also compute `Report.redacted_diffs`, which requires parsing every changed file."""
 
 
 @dataclass(frozen=True)

@@ -146,7 +146,8 @@ def tree_blocks(report: Report) -> Iterator[Block | None]:
     for kind in _KINDS:
         yield _files_block(kind, files[kind])
     for difference in report.details.get("differences", ()):
-        yield _diff_block(difference)
+        if diff := report.redacted_diffs.get(difference["path"]):
+            yield _diff_block(difference, diff)
 
 
 def _needs_approval(unit: UnitReport) -> bool:
@@ -361,11 +362,9 @@ def _listed(kind: str, paths: Sequence[str]) -> str:
     return folded(f"{counted(len(paths), 'file')} {kind}", "\n".join(f"- {code(path)}" for path in paths))
 
 
-def _diff_block(difference: _Difference) -> Block:
+def _diff_block(difference: _Difference, diff: str) -> Block:
     size = f"+{difference['linesAdded']} -{difference['linesRemoved']}"
     summary = f"{html_code(difference['path'])}: {difference['change']}, {size}"
-    is_secret = difference["path"].split("/")[-3:-2] == ["secret"]
-    diff = "# The diff of a Secret is not shown." if is_secret else difference["diff"]
     text = partial(_diff, summary, diff)
     return Block(Rank.WARNINGS, text, Part.DIFFS, at_least=_FRAME + len(diff))
 
