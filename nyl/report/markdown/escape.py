@@ -100,9 +100,19 @@ def clipped(text: str, most: int) -> str:
     return text if len(text) <= most else f"{text[: most - 1]}…"
 
 
+def is_unified_diff(plan: str) -> bool:
+    """Return whether a plan contains a unified diff."""
+    return "\n@@ " in plan
+
+
+def is_terraform_plan(plan: str) -> bool:
+    """Return whether a plan has the format of Terraform and OpenTofu."""
+    return not is_unified_diff(plan) and bool(_TERRAFORM.search(plan))
+
+
 def plan_fence(plan: str) -> str:
     """Return a plan as a code block, highlighted if it has change markers."""
-    if "\n@@ " not in plan and _TERRAFORM.search(plan):
+    if is_terraform_plan(plan):
         return fence("\n".join(_markers_first(plan)), "diff")
     is_diff = any(line.startswith(("+", "-")) for line in plan.splitlines())
     return fence(plan, "diff" if is_diff else "text")

@@ -1,13 +1,16 @@
 """Show a text, such as a plan, that has a variant in each environment or is too long to show whole."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 
 from nyl.core.text import counted
-from nyl.report.markdown.escape import code, fence, plain_lines
+from nyl.engine.model.results import UnitReport
+from nyl.report.markdown.escape import code, fence, is_terraform_plan, is_unified_diff, plain_lines
 from nyl.report.markdown.grouping import code_list
 
 _MAX_DIFFERING_LINES = 30
 _HEADINGS = ("  # ", "Changes to Outputs:")
+_CHANGED_LINE = re.compile(r"\s*(?P<marker>[-+~]|-/\+|\+/-) (?P<text>.*)")
 _ENDING_SHARE = 10
 """A shortened text keeps a tenth of its length for its end, which has a plan's totals or an error's last words."""
 
@@ -24,6 +27,27 @@ def variants_text(texts: Mapping[str, str], render: Callable[[str], str]) -> str
         title = f"In {code(next(iter(texts)))}:"
         return "\n\n".join([title, render(first), "The other environments differ in these lines:", fence(differences)])
     return "\n\n".join(f"In {code_list(names)}:\n\n{render(text)}" for text, names in variants.items() if text)
+
+
+def planned_values(unit: UnitReport) -> Hashable:
+    """Identify what a unit's plan sets. Old and unchanged values, such as a resource's ID, do not count.
+
+    The text decides, because previews may have no `resource_values`, and those omit outputs. A plan in an unknown
+    format counts in full.
+    """
+    plan = str(unit.changes or "")
+    if is_terraform_plan(plan):
+        return tuple(_terraform_values(plain_lines(plan)))
+    if is_unified_diff(plan):
+        return tuple(_diff_values(plain_lines(plan)))
+    return plan
+
+
+def new_inputs(unit: UnitReport) -> Hashable:
+    """Identify a unit's changed inputs without their old values."""
+    if (inputs := unit.explanation) is None:
+        return None
+    return inputs.fields, inputs.files, tuple(change.new for change in inputs.values)
 
 
 def shortened(text: str, most: int) -> str:
@@ -46,6 +70,35 @@ def largest_fitting(render: Callable[[int], str], room: int) -> str:
             return text
         most = min(most * room // size, most - most // 50 - 1)
     return ""
+
+
+def _terraform_values(lines: Sequence[str]) -> Iterator[str]:
+    in_heredoc = False
+    for line in lines:
+        if in_heredoc:  # the lines of a new string have no marker
+            yield line.strip()
+            in_heredoc = not line.lstrip().startswith("EOT")
+        elif changed := _CHANGED_LINE.fullmatch(line):
+            yield _without_old_value(changed["marker"], changed["text"])
+            in_heredoc = "<<-EOT" in line
+
+
+def _without_old_value(marker: str, text: str) -> str:
+    name, _, value = text.partition(" = ")
+    name = name.rstrip()  # it is padded to the longest name in its block
+    if marker == "-":
+        return f"- {name}"
+    if marker == "~" and " -> " in value:
+        value = value.partition(" -> ")[2]
+    return f"{marker} {name} = {value}"
+
+
+def _diff_values(lines: Sequence[str]) -> Iterator[str]:
+    for line in lines:
+        if line.startswith("+"):
+            yield line
+        elif line.startswith("-"):
+            yield line.partition(": ")[0]
 
 
 def _differences(variants: Mapping[str, Sequence[str]]) -> str:
