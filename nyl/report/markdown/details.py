@@ -2,7 +2,7 @@
 
 import re
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -27,7 +27,7 @@ from nyl.report.markdown.grouping import SharedUnit, change_key, code_list, envi
 from nyl.report.markdown.listings import LONGEST_REASON, folded, reported_reason
 from nyl.report.markdown.outcomes import Outcome
 from nyl.report.markdown.plan_record import Displayed
-from nyl.report.markdown.variants import largest_fitting, shortened, variants_text
+from nyl.report.markdown.variants import largest_fitting, new_inputs, planned_values, shortened, variants_text
 from nyl.report.markdown.workflow_approvals import workflow_name
 from nyl.report.reasons import has_policy_result, policy_sentences
 from nyl.report.text import FOLLOW_ON_CHANGES
@@ -183,11 +183,17 @@ def _details(shared: SharedUnit, is_open: bool, most: int | None = None) -> str:
     """Render a unit's details. With `most`, each text is cut to that many characters."""
     parts: list[tuple[str, str]] = []
 
-    def add(name: str, text_of: Callable[[UnitReport], object], render: Callable[[str], str]) -> None:
+    def add(
+        name: str,
+        text_of: Callable[[UnitReport], object],
+        render: Callable[[str], str],
+        values_of: Callable[[UnitReport], Hashable] = lambda unit: None,
+    ) -> None:
         texts = {environment: str(text_of(unit) or "") for environment, unit in shared.reports.items()}
         if any(texts.values()):
             shown = variants_text(texts, lambda text: render(text if most is None else shortened(text, most)))
-            parts.append((f"{name} (<b>differs</b>)" if len(set(texts.values())) > 1 else name, shown))
+            differs = len(set(texts.values())) > 1 and len(set(map(values_of, shared.reports.values()))) > 1
+            parts.append((f"{name} (<b>differs</b>)" if differs else name, shown))
 
     add("reason", _long_reason, fence)
     add("error", _tool_error, fence)
@@ -199,8 +205,8 @@ def _details(shared: SharedUnit, is_open: bool, most: int | None = None) -> str:
         parts.append(("provisional preview", next(iter(bases.values()))))
     elif bases:
         parts.append(("provisional preview", "\n\n".join(f"In {code(name)}: {text}" for name, text in bases.items())))
-    add("planned change", lambda unit: unit.changes, plan_fence)
-    add("changed inputs", _changed_inputs, lambda text: fence(text, "diff"))
+    add("planned change", lambda unit: unit.changes, plan_fence, planned_values)
+    add("changed inputs", _changed_inputs, lambda text: fence(text, "diff"), new_inputs)
     if digests := _digests(shared):
         parts.append(("digest", digests))
     where = "" if shared.is_everywhere else f" in {', '.join(map(html_code, shared.reports))}"

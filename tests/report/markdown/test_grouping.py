@@ -56,6 +56,41 @@ def test_an_equal_change_is_shown_once_in_stage_order_with_its_differences() -> 
     assert [len(addresses) for addresses in recorded(text).values()] == [1, 1, 1]
 
 
+TERRAFORM = '  ~ resource "disk" "a" {\n%s\n    }\n'
+DIFF = "--- a/web.yaml\n+++ b/web.yaml\n@@ -1,2 +1,2 @@\n%s\n"
+
+
+@pytest.mark.parametrize(
+    ("plan", "differs"),
+    [
+        (TERRAFORM % '        id   = "ENV"\n      ~ size = 1 -> 2', False),
+        (TERRAFORM % '      ~ id = "ENV" -> (known after apply)', False),
+        (TERRAFORM % '      - id = "ENV" -> null', False),
+        (TERRAFORM % '      ~ name = "a" -> "ENV"', True),
+        (TERRAFORM % '      ~ name = "a" -> "ENV -> b"', True),
+        (TERRAFORM % '      - "ENV",', True),
+        (TERRAFORM % "      + ini = <<-EOT\n            name = ENV\n        EOT", True),
+        ('Changes to Outputs:\n  + url = "ENV"', True),
+        (DIFF % " name: ENV\n-image: ENV\n+image: b", False),
+        (DIFF % "-image: a\n+image: ENV", True),
+        ("migrate ENV", True),
+    ],
+)
+def test_a_plan_differs_only_if_its_planned_values_do(plan: str, differs: bool) -> None:
+    text = comment(**{name: [unit("a", Action.EXECUTE, changes=plan.replace("ENV", name))] for name in ("one", "two")})
+    assert ("<b>differs</b>" in text) is differs
+    assert all(line.replace("ENV", "two").strip("-+~ ") in text for line in plan.splitlines())
+
+
+@pytest.mark.parametrize(("old", "new", "differs"), [("2", "3", False), ("1", "4", True)])
+def test_inputs_differ_only_if_their_new_values_do(old: str, new: str, differs: bool) -> None:
+    def resized(old: str, new: str) -> UnitReport:
+        inputs = Explanation(("~/size",), values=(ValueChange("spec.size", old, new),))
+        return unit("a", Action.EXECUTE, explanation=inputs, tool_warnings=(f"Warning: {old}",))
+
+    assert ("<b>differs</b>" in comment(dev=[resized("1", "3")], prod=[resized(old, new)])) is differs
+
+
 def test_different_changes_keep_their_own_sections_and_records() -> None:
     text = comment(prod=[deleting(2)], dev=[deleting(1)])
     assert re.findall(r"^### `(\w+)`:", text, re.MULTILINE) == ["dev", "prod"]
