@@ -85,6 +85,20 @@ def pointer_to(text: str, diagnostics: Iterable[Diagnostic]) -> str:
     return next((f"see {other.code.value}" for other in diagnostics if other.message.rstrip(".") == text), "")
 
 
+def stays_current(unit: UnitReport) -> bool:
+    """Return whether a preview shows that a blocked unit's producers give it no work."""
+    return unit.preview is not None and unit.preview.unchanged and not unit.preview.assumed
+
+
+def runs_after_producers(unit: UnitReport) -> bool:
+    """Return whether a unit that waits for its producers has work, whatever their results are."""
+    if unit.wait is None or stays_current(unit):
+        return False
+    if not unit.wait.has_receipt or changes_text(unit.changed):
+        return True
+    return unit.preview is not None and not (unit.preview.assumed or unit.preview.unknown)
+
+
 def has_policy_result(unit: UnitReport, result: str, *enforcements: str) -> bool:
     """Return whether a policy with one of the enforcements had this result. Previews do not count."""
     found = (each.result == result and each.enforcement in enforcements for each in unit.policies)
@@ -124,10 +138,10 @@ def _by_verb(entries: Sequence[tuple[str, str]]) -> Iterator[str]:
 
 
 def _wait_text(unit: UnitReport, wait: ProducerWait) -> str:
-    own, preview = changes_text(unit.changed) if wait.has_receipt else reworded(NO_RECEIPT), unit.preview
-    if preview is not None and preview.unchanged and not preview.assumed:
+    if stays_current(unit):
         return f"expected to stay current after {_names(wait.producers)}"
-    if own or (preview is not None and not (preview.assumed or preview.unknown)):
+    if runs_after_producers(unit):
+        own = changes_text(unit.changed) if wait.has_receipt else reworded(NO_RECEIPT)
         return "; ".join(filter(None, (own, f"runs after {_names(wait.producers)}")))
     if wait.reruns_with:
         return f"runs again if {_names(wait.reruns_with)} {'runs' if len(wait.reruns_with) == 1 else 'run'}"
