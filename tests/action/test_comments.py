@@ -166,7 +166,7 @@ def test_work_that_the_base_branch_already_has_is_shown_apart(
     job = runner(pull_request(head, head=head), world.clone("job", "--branch=change", "--depth=2"), api=server.address)
     job.run_action(token=TOKEN, environment=" ".join(names))
     own, pending = server.comments[0].body.split("### Already pending on `main`")
-    assert "### In each of `staging`, `production`: 1 to execute, 1 may run on merge" in own
+    assert "### In each of `staging`, `production`: 1 to execute, 1 to run later" in own
     assert "`scripts/a.sh` changed" in own
     assert "**1 unit leaves** `staging`, `production`" in pending
     assert re.findall(r"^\| `(\w+)` \| Command", pending, re.MULTILINE) == ["waits"]

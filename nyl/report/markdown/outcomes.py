@@ -12,14 +12,15 @@ from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Finding, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
 from nyl.report.markdown.escape import code
-from nyl.report.reasons import is_denied
+from nyl.report.reasons import is_denied, runs_after_producers, stays_current
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 _LEAVING = "leaving"
 _DENIED = "denied"
 _MOVED = "moved"
 _SUPERSEDED = "left to a newer commit"
-_MAY_RUN = "may run on merge"
+_RUNS_LATER = "run later"
+_MAY_RUN = "may run"
 _STAYS = "not expected to run"
 _COUNTED = {
     Result.UNCERTAIN: "uncertain",
@@ -46,7 +47,8 @@ _COUNTED = {
     Result.RELEASED: "released",
     Result.RETAINED: "retained",
     Result.DRIFTED: "drifted",
-    _MAY_RUN: "may run on merge",
+    _RUNS_LATER: "to run later",
+    _MAY_RUN: "may run",
     _STAYS: "not expected to run",
     Result.BLOCKED: "blocked",
     Result.HELD: "held",
@@ -203,7 +205,9 @@ def _category(unit: UnitReport) -> str:
     if unit.cause is Cause.NEWER_COMMIT:
         return _SUPERSEDED
     if unit.may_run:
-        return _STAYS if unit.preview and unit.preview.unchanged and not unit.preview.assumed else _MAY_RUN
+        if stays_current(unit):
+            return _STAYS
+        return _RUNS_LATER if runs_after_producers(unit) else _MAY_RUN
     return _MOVED if unit.moved_from and unit.verdict in _UNCHANGED else unit.verdict
 
 

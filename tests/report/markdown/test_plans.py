@@ -4,7 +4,16 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.engine.model.results import Action, Explanation, Preview, Report, ReportKind, UnitReport, ValueChange
+from nyl.engine.model.results import (
+    Action,
+    Explanation,
+    Preview,
+    ProducerWait,
+    Report,
+    ReportKind,
+    UnitReport,
+    ValueChange,
+)
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
 from nyl.report.markdown.escape import plan_fence
@@ -55,15 +64,30 @@ def test_unplanned_units_are_counted_and_explained() -> None:
     error = "Error: Reference to undeclared input variable\n  on main.tf line 4"
     blocked = unit("b", Action.BLOCKED, may_run=True, preview=Preview(unknown=("spec.id",)), plan_error="unknown")
     text = comment(unit("a", Action.EXECUTE, plan_error=error), blocked)
-    assert text.startswith("## Plan of `dev`: 1 to execute, 1 may run on merge (2 not planned)\n")
+    assert text.startswith("## Plan of `dev`: 1 to execute, 1 may run (2 not planned)\n")
     assert f"<details open><summary><code>a</code>: error</summary>\n\n```text\n{error}\n" in text
     assert "- Unknown until then: `spec.id`" in text
+
+
+@pytest.mark.parametrize(
+    ("fields", "cells"),
+    [
+        ({"changed": Explanation(files=("~b.sh",))}, "**run later** | `b.sh` changed; runs after `db`"),
+        ({"wait": ProducerWait(("db",), has_receipt=False)}, "**run later** | not deployed yet; runs after `db`"),
+        ({"preview": Preview()}, "**run later** | runs after `db`"),
+        ({"preview": Preview(("spec.id",))}, "**may run** | runs after `db` if its outputs change"),
+        ({"preview": Preview(unchanged=True)}, "**not expected to run** | expected to stay current after `db`"),
+    ],
+)
+def test_a_waiting_unit_may_run_only_if_that_depends_on_its_producers(fields: dict[str, object], cells: str) -> None:
+    fields = {"wait": ProducerWait(("db",), reads=("db",)), **fields}
+    assert f"| {cells} |" in comment(unit("b", Action.BLOCKED, may_run=True, **fields))
 
 
 def test_a_blocked_unit_shows_its_own_changed_values() -> None:
     inputs = Explanation(("~/size",), ("~main.tf",), values=(ValueChange("spec.size", "1", "4"),))
     text = comment(unit("db", Action.BLOCKED, may_run=True, explanation=inputs))
-    assert "| **may run on merge** | 2 of its own inputs changed" in text
+    assert "| **may run** | 2 of its own inputs changed" in text
     assert "- spec.size: 1\n+ spec.size: 4\n! file main.tf\n" in text
 
 
