@@ -26,7 +26,7 @@ inputs:
   comment:
     description: >-
       When to post the report. `auto` comments on the event's pull request if the token has write access. `always` also
-      comments on a pushed commit's pull request, and adds an error annotation on failure. `never` disables comments.
+      comments on the pull requests of a push, and adds an error annotation on failure. `never` disables comments.
       `changes` is like `auto`, but creates no comment for a plan without changes or warnings.
     default: auto
   comment-key:

@@ -68,6 +68,8 @@ class ActionsContext(Struct, frozen=True):
     """The head commit's message in a push event."""
     actors: tuple[str, ...] = ()
     """The users who started the run and this attempt."""
+    pushed_commits: frozenset[str] = frozenset()
+    """The commits that a push event adds to its ref."""
 
     @property
     def run_url(self) -> str:
@@ -97,6 +99,7 @@ class ActionsContext(Struct, frozen=True):
             _branch(_text(payload, "merge_group", "base_ref")),
             _text(payload, "head_commit", "message") or "",
             tuple(dict.fromkeys(filter(None, map(environ.get, ("GITHUB_ACTOR", "GITHUB_TRIGGERING_ACTOR"))))),
+            _pushed_commits(payload),
         )
 
 
@@ -163,6 +166,13 @@ def _unreadable(file: str, reason: str) -> NylError:
         f"Cannot read the event file {file} (GITHUB_EVENT_PATH): {reason}.",
         "mount that file into the container that the step runs in, or unset GITHUB_EVENT_PATH",
     )
+
+
+def _pushed_commits(payload: Mapping[str, Any]) -> frozenset[str]:
+    commits = payload.get("commits")
+    if not isinstance(commits, list):
+        return frozenset()
+    return frozenset(filter(None, (_text(commit, "id") for commit in commits)))
 
 
 def _branch(ref: str | None) -> str | None:

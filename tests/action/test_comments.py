@@ -184,3 +184,31 @@ def test_a_manual_run_updates_the_waiting_result_of_an_earlier_merge(
     later = world.write("README.md", "Text").commit()
     plans.on(workflow_dispatch(later), command="reconcile", comment="always", approve="a")
     assert ["## Reconcile of `dev`: 1 executed" in comment.body for comment in server.comments] == [True]
+
+
+def test_each_pull_request_of_a_push_is_compared_with_its_own_plan_and_gets_the_result(
+    plans: Plans, server: GitHubServer, world: World, sha: str
+) -> None:
+    def commented() -> list[tuple[int | None, str]]:
+        found = [(each.number, each.body.split("\n")[1]) for each in server.comments[2:]]
+        del server.comments[2:]
+        return found
+
+    world.reconcile()
+    server.pulls = [Pull(1, head_sha=sha), Pull(2, head_sha=sha)]
+    plans.on(pull_request(sha, head=sha, number=2))
+    first = server.pulls[0].head_sha = world.unit("b").commit()
+    plans.on(pull_request(first, head=first, number=1))
+    second = world.write("README.md", "Text").commit()
+    server.pulls = [Pull(1, state="closed", merge_sha=first), Pull(2, state="closed", merge_sha=second)]
+    merged = {"compare": "true", "comment": "always", "comment_key": "merged"}
+    plans.on(push(second, earlier=[first]), **merged)
+    assert commented() == []
+
+    second = server.pulls[1].merge_sha = world.unit("b", script="true").commit()
+    plans.on(push(second, earlier=[first]), **merged)
+    assert commented() == [(1, "> [!WARNING]")]
+    plans.on(push(second, earlier=[first]), command="reconcile", comment="always")
+    assert commented() == [(number, "## Reconcile of `dev`: 1 executed") for number in (2, 1)]
+    plans.on(push(second, "refs/heads/release", [first]), comment="always", comment_key="release")
+    assert 1 not in dict(commented())

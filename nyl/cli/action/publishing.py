@@ -5,7 +5,7 @@ Write errors are logged and do not change the step's exit code.
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from nyl.cli.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles, comment_key, planned_units
+from nyl.cli.action.pull_requests import step_targets
 from nyl.cli.action.session import api_client
 from nyl.cli.shared.output import SUMMARY_LIMIT, Form, approve_workflow_url, diagnose, emit, summary_in
 from nyl.cli.shared.surroundings import Surroundings
@@ -25,12 +26,13 @@ from nyl.core.text import enumerated
 from nyl.engine.commands.plan_files import read_report_file
 from nyl.engine.model.results import Report, ReportKind
 from nyl.github.actions import add_to_summary, annotations, workflow_command, write_outputs
-from nyl.github.comment_targets import CommentTarget, Nowhere, comment_target
-from nyl.github.comments import BODY_LIMIT, commit_pull_requests, marker, own_comments
+from nyl.github.client import GitHub
+from nyl.github.comment_targets import CommentTarget, Nowhere
+from nyl.github.comments import BODY_LIMIT, marker, own_comments
 from nyl.github.context import MERGE_GROUP, PUSH, WORKFLOW_DISPATCH, ActionsContext
 from nyl.report.documents import Document, WrittenReport, written_report
 from nyl.report.markdown.escape import clipped, prose
-from nyl.report.markdown.plan_record import PlanRecord, differences, plan_record, read_record, with_record
+from nyl.report.markdown.plan_record import PlanRecord, differences, own_changes, plan_record, read_record, with_record
 from nyl.report.markdown.workflow_approvals import (
     WaitingUnit,
     approval_steps,
@@ -56,6 +58,14 @@ class StepResult(StrEnum):
     ERROR = "error"
 
 
+class Comparison(Struct, frozen=True):
+    """A Markdown note for the top of the plan. `requests` has a separate one for each pull request, by number."""
+
+    markdown: str
+    differs: bool = False
+    requests: "Mapping[int, Comparison]" = {}
+
+
 class _StepReport(Struct, frozen=True):
     exit: Exit
     report: WrittenReport
@@ -65,13 +75,11 @@ class _StepReport(Struct, frozen=True):
     comments: bool = True
     merge_environments: list[str] | None = None
     superseded: bool = False
+    comparison: Comparison | None = None
 
 
-class Comparison(Struct, frozen=True):
-    """A Markdown note for the top of the plan."""
-
-    markdown: str
-    differs: bool = False
+_Compose = Callable[[int], str]
+"""A pull request's number -> its comment, or '' if it gets none."""
 
 
 _RESULTS = {
@@ -145,18 +153,21 @@ def step_exit(inputs: ActionInputs, exit: Exit) -> Exit:
 def comment(inputs: ActionInputs, markdown: str, around: Surroundings, *, create: bool = True) -> None:
     """Post the report if the inputs and event call for it. Log errors without failing the step.
 
-    Without `create`, only an existing comment is updated.
+    Without `create`, only an existing comment is updated. Earlier releases offered this function.
     """
+    _comment(inputs, lambda number: markdown, around, create)
+
+
+def _comment(inputs: ActionInputs, compose: _Compose, around: Surroundings, create: bool) -> None:
     context = None
     try:
         context = ActionsContext.from_environ(around.environ)
         if context is not None and context.event == WORKFLOW_DISPATCH and inputs.approve_workflow:
             context = replace(context, event=PUSH)  # a manual deployment reports to its commit's pull request too
         if context is not None and wants_comment(inputs.comment, context):
-            _post(inputs, markdown, context, around, create)
+            _post(inputs, compose, context, around, create)
     except Exception as error:
-        is_fork = bool(context and context.pull_request and context.pull_request.is_fork)
-        write_out(f"{_failure_annotation(inputs.comment, diagnose(error), is_fork)}\n")
+        _report_failure(inputs.comment, error, context)
 
 
 def wants_comment(mode: CommentMode, context: ActionsContext) -> bool:
@@ -173,16 +184,28 @@ def compare(current: PlanRecord, token: str, process: Surroundings) -> Compariso
         if context is None or context.event != PUSH:
             return _unavailable("this run was not started by a push.")
         github = api_client(token, context, process)
-        target = comment_target(context, partial(commit_pull_requests, github))
-        if isinstance(target, Nowhere):
-            return _unavailable(f"{target.reason}.")
-        comments = sorted(own_comments(github, target), key=lambda comment: comment.updated_at)
+        targets = step_targets(github, context, process)
+        if isinstance(targets, Nowhere):
+            return _unavailable(f"{targets.reason}.")
+        records = {target.number: _reviewed_plan(github, target) for target in targets}
     except Exception as error:
         return _unavailable(diagnose(error)[0].message)
-    reviewed = {name: changes for comment in comments for name, changes in read_record(comment.body).items()}
-    if table := differences(reviewed, current):
-        return Comparison(f"> [!WARNING]\n> This plan differs from the plan in #{target.number}.\n\n{table}", True)
-    return Comparison(f"No differences from the plan in #{target.number}.")
+    requests = {number: _compare_request(number, records, current) for number in records}
+    markdown = "\n\n".join(each.markdown for each in requests.values())
+    return Comparison(markdown, any(each.differs for each in requests.values()), requests)
+
+
+def _reviewed_plan(github: GitHub, target: CommentTarget) -> PlanRecord:
+    comments = sorted(own_comments(github, target), key=lambda comment: comment.updated_at)
+    return {name: changes for comment in comments for name, changes in read_record(comment.body).items()}
+
+
+def _compare_request(number: int, records: Mapping[int, PlanRecord], current: PlanRecord) -> Comparison:
+    reviewed = records[number]
+    others = [record for other, record in records.items() if other != number]
+    if table := differences(reviewed, own_changes(current, reviewed, others)):
+        return Comparison(f"> [!WARNING]\n> This plan differs from the plan in #{number}.\n\n{table}", True)
+    return Comparison(f"No differences from the plan in #{number}.")
 
 
 def _is_denied_deployment(inputs: ActionInputs, step: _StepReport, environ: Mapping[str, str]) -> bool:
@@ -246,9 +269,9 @@ def _record_or_compare(
         _warn(f"The plan for {', '.join(record)} differs from the pull request's plan. Review it in the job summary.")
     return replace(
         step,
-        markdown=f"{comparison.markdown}\n\n{step.markdown}",
+        comparison=comparison,
         summary=f"{comparison.markdown}\n\n{step.summary}",
-        comments=comparison.differs or step.exit not in (Exit.OK, Exit.WAITING),
+        comments=comparison.differs or _has_failed(step),
     )
 
 
@@ -353,30 +376,50 @@ def _summarise(markdown: str, environ: Mapping[str, str]) -> None:
 
 def _write_comments(inputs: ActionInputs, step: _StepReport, process: Surroundings) -> None:
     has_news = not step.report.up_to_date or bool(step.report.diagnostics) or step.report.changes_policies
-    comment(inputs, step.markdown, process, create=has_news or inputs.comment is not CommentMode.CHANGES)
+    create = has_news or inputs.comment is not CommentMode.CHANGES
+    _comment(inputs, partial(_step_comment, step), process, create)
     if inputs.operation is Operation.RECONCILE and step.exit is not Exit.ERROR:
         _update_waiting_comments(inputs, step.markdown, process)
 
 
-def _post(inputs: ActionInputs, markdown: str, context: ActionsContext, process: Surroundings, create: bool) -> None:
+def _step_comment(step: _StepReport, number: int) -> str:
+    """Return a pull request's comment. A compared plan is posted only if it differs or failed."""
+    if step.comparison is None:
+        return step.markdown
+    own = step.comparison.requests.get(number, step.comparison)
+    if own.differs or _has_failed(step):
+        return f"{own.markdown}\n\n{step.markdown}"
+    return ""
 
+
+def _has_failed(step: _StepReport) -> bool:
+    return step.exit not in (Exit.OK, Exit.WAITING)
+
+
+def _post(
+    inputs: ActionInputs, compose: _Compose, context: ActionsContext, process: Surroundings, create: bool
+) -> None:
     from nyl.cli.comment import CommentResult, postable
     from nyl.github.comments import CommentOutcome, upsert
 
     github = api_client(inputs.token, context, process)
-    target = comment_target(context, partial(commit_pull_requests, github))
+    targets = step_targets(github, context, process)
     key = comment_key(inputs)
-    if isinstance(target, Nowhere):
-        result = CommentResult(key, skipped=target.reason)
-    else:
-        upserted = upsert(github, target, key, postable(github, target, markdown), create=create)
-        is_skipped = upserted.outcome is CommentOutcome.SKIPPED
-        result = (
-            CommentResult(key, skipped="the plan has no changes")
-            if is_skipped
-            else CommentResult(key, target, upserted)
-        )
-    write_out(result.text)
+    if isinstance(targets, Nowhere):
+        write_out(CommentResult(key, skipped=targets.reason).text)
+        return
+    for target in targets:
+        if not (markdown := compose(target.number)):
+            continue
+        try:
+            upserted = upsert(github, target, key, postable(github, target, markdown), create=create)
+        except NylError as error:  # the other pull requests still get their comments
+            _report_failure(inputs.comment, error, context)
+            continue
+        if upserted.outcome is CommentOutcome.SKIPPED:
+            write_out(CommentResult(key, skipped="the plan has no changes").text)
+        else:
+            write_out(CommentResult(key, target, upserted).text)
 
 
 def _update_waiting_comments(inputs: ActionInputs, markdown: str, process: Surroundings) -> None:
@@ -403,14 +446,16 @@ def _update_waiting_comments(inputs: ActionInputs, markdown: str, process: Surro
             elif _CLEAN_RESULT.search(body) and request.merge_sha != context.sha:
                 return  # nothing waited after that merge
     except Exception as error:
-        write_out(f"{_failure_annotation(CommentMode.AUTO, diagnose(error), False)}\n")
+        _report_failure(CommentMode.AUTO, error, None)
 
 
-def _failure_annotation(mode: CommentMode, problems: Sequence[Diagnostic], is_fork: bool) -> str:
+def _report_failure(mode: CommentMode, error: Exception, context: ActionsContext | None) -> None:
+    problems = diagnose(error)
+    is_fork = bool(context and context.pull_request and context.pull_request.is_fork)
     severity = "error" if mode is CommentMode.ALWAYS else "notice" if is_fork else "warning"
     reasons = "\n".join(f"{problem.message}\nfix: {problem.fix}" for problem in problems)
     message = f"Could not post the report as a pull request comment. {reasons}"
-    return workflow_command(severity, message, title=problems[0].code.value)
+    write_out(f"{workflow_command(severity, message, title=problems[0].code.value)}\n")
 
 
 def _unavailable(reason: str) -> Comparison:

@@ -130,11 +130,17 @@ def is_overwritten(repository: Repository, before: str, merged: str, later: Sequ
     )
 
 
-def merged_requests(workspace: Workspace, github: GitHub, repository: str) -> Iterator[PullRequest]:
-    """Yield the pull requests that the latest commits merged, newest first. Raises client and remote errors."""
+def merged_requests(
+    workspace: Workspace, github: GitHub, repository: str, among: Set[str] | None = None
+) -> Iterator[PullRequest]:
+    """Yield the pull requests that the latest commits merged, newest first. Raises client and remote errors.
+
+    `among` restricts the search to these commits.
+    """
     for commit in _branch_commits(workspace)[:_MAX_COMMITS]:
-        requests = commit_pull_requests(github, checked_repository(repository), commit.id)
-        yield from _merging(requests, commit.id, repository)
+        if among is None or commit.id in among:
+            requests = commit_pull_requests(github, checked_repository(repository), commit.id)
+            yield from _merging(requests, commit.id, repository)
 
 
 class MergedPlans:

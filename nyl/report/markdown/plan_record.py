@@ -13,7 +13,7 @@ import json
 import re
 import zlib
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -120,6 +120,24 @@ def differences(reviewed: PlanRecord, current: PlanRecord) -> str:
                 rows.append([code(clipped(cell, 90)) for cell in cells])
     more = f"\n\nUnits not shown: {len(rows) - _MAX_ROWS}." if len(rows) > _MAX_ROWS else ""
     return table(("Unit", "Pull request", "Now"), rows[:_MAX_ROWS]) + more if rows else ""
+
+
+def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[PlanRecord]) -> PlanRecord:
+    """Return the part of a push's plan to compare with one of its pull requests, whose record is `reviewed`.
+
+    It omits the units that only the `others` planned. A unit that no pull request planned concerns all of them.
+    """
+    result: PlanRecord = {}
+    for environment, changes in current.items():
+        own = reviewed.get(environment, {})
+        foreign = {unit for other in others for unit in other.get(environment, {})} - own.keys()
+        if own == _combined(changes):
+            result[environment] = changes
+        elif _ALL_UNITS in foreign:  # a record of a large plan may cover any unit
+            result[environment] = {unit: change for unit, change in changes.items() if unit in own}
+        else:
+            result[environment] = {unit: change for unit, change in changes.items() if unit not in foreign}
+    return result
 
 
 def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValues | None) -> dict[str, str]:

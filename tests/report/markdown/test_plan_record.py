@@ -7,7 +7,15 @@ import pytest
 from nyl.engine.model.results import Action, EnvironmentReport, Preview, Report, ReportKind, UnitReport
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, comment_text
-from nyl.report.markdown.plan_record import PlanRecord, differences, plan_record, read_record, read_shown, with_record
+from nyl.report.markdown.plan_record import (
+    PlanRecord,
+    differences,
+    own_changes,
+    plan_record,
+    read_record,
+    read_shown,
+    with_record,
+)
 from nyl.report.text import report_text
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
@@ -32,6 +40,23 @@ def test_a_large_plan_is_compared_as_a_whole() -> None:
     assert len(comment) <= 200
     assert not differences(read_record(comment), record(**digests))
     assert "dev/*" in differences(read_record(comment), record(**digests | {"unit7": "other"}))
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "differing"),
+    [
+        (record(), record(a="1", b="1"), []),
+        (record(), record(a="old", b="1"), []),
+        (record(a="old"), record(a="1", b="1"), ["a"]),
+        (record(), record(a="1"), ["b"]),
+        (record(a="1"), {"dev": {"*": ("changed units: 600", "digest")}}, []),
+    ],
+)
+def test_a_pull_request_is_not_compared_with_the_other_changes_of_its_push(
+    own: PlanRecord, other: PlanRecord, differing: list[str]
+) -> None:
+    table = differences(own, own_changes(record(a="1", b="1"), own, [other]))
+    assert [unit for unit in "ab" if f"dev/{unit}" in table] == differing
 
 
 @pytest.mark.parametrize("comment", ["", "<!-- nyl:plan v1 AAAA -->", with_record("", record(a="1"), 999) + "Footer"])

@@ -1,6 +1,6 @@
 """Events of GitHub Actions: what the event file holds, and which commit and ref the run is of."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,9 +20,11 @@ class Event:
     repository: str = REPOSITORY
 
 
-def push(sha: str, ref: str = "refs/heads/main") -> Event:
-    """A push of a branch or of another ref."""
-    return Event("push", sha, ref, {"ref": ref, "after": sha, "repository": _repository(REPOSITORY)})
+def push(sha: str, ref: str = "refs/heads/main", earlier: Sequence[str] = ()) -> Event:
+    """A push of a branch or of another ref. It adds the `earlier` commits and `sha`."""
+    commits = [{"id": commit} for commit in (*earlier, sha)]
+    payload = {"ref": ref, "after": sha, "commits": commits, "repository": _repository(REPOSITORY)}
+    return Event("push", sha, ref, payload)
 
 
 def pull_request(

@@ -100,6 +100,7 @@ def pull_body(pull: Pull) -> dict[str, Any]:
     # The teams of the example lack what the description requires of them.
     reported.update(number=pull.number, state=pull.state, merge_commit_sha=pull.merge_sha, requested_teams=[])
     reported["base"]["repo"]["full_name"] = REPOSITORY
+    reported["base"]["ref"] = "main"
     reported["head"]["sha"] = pull.head_sha
     reported["head"]["repo"]["full_name"] = pull.head_repository
     return reported
