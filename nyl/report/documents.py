@@ -177,6 +177,7 @@ def _unit(unit: UnitReport) -> Document:
             "durationMs": unit.duration_ms,
             "category": unit.category,
             "retryable": unit.retryable,
+            "toolError": unit.tool_error or None,
             "run": unit.run,
             "receipt": unit.receipt,
             "receiptNylVersion": unit.nyl_version,

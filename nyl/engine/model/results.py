@@ -360,7 +360,7 @@ class UnitReport(Struct, frozen=True):
     wait: ProducerWait | None = None
     """plan, status: set if the unit only waits for its producers. Used only for text."""
     tool_error: str = ""
-    """The tool's masked error output, if the unit failed in this run. Used only for text."""
+    """The tool's masked error output, if the unit failed in this run."""
     tool_warnings: tuple[str, ...] = ()
     """The masked warnings that the tool printed. Used only for text."""
     on_base: bool = False
