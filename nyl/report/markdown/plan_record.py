@@ -7,22 +7,20 @@ The shown record lists the destructive changes that the comment displays, and li
 Action passes it to `nyl reconcile --shown`.
 """
 
-import base64
 import hashlib
 import json
 import re
-import zlib
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-import msgspec
 from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.engine.model.results import Action, Report, UnitReport
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.escape import clipped, code, table
+from nyl.report.markdown.records import decode_record, encode_record
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
 Changes = dict[str, tuple[str, str]]
@@ -31,10 +29,8 @@ _LINE = re.compile(r"<!-- nyl:plan v1 ([\w+/=]+) -->")
 _ALL_UNITS = "*"
 _NO_CHANGE = ("no change", "")
 _MAX_ROWS = 15
-_MAX_DECOMPRESSED = 1_000_000
 _SHOWN_LINE = re.compile(r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)")
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
-_MAX_SHOWN_DECOMPRESSED = 10_000_000
 
 PlanRecord = dict[str, Changes]
 """Changes by environment."""
@@ -87,8 +83,7 @@ def plan_record(document: Mapping[str, Any]) -> PlanRecord:
 def with_record(markdown: str, record: PlanRecord, limit: int) -> str:
     """Append the record within `limit` bytes. A large plan is recorded as one digest per environment."""
     for candidate in (record, {environment: _combined(changes) for environment, changes in record.items()}):
-        data = base64.b64encode(zlib.compress(msgspec.json.encode(candidate))).decode()
-        text = f"{markdown.rstrip()}\n\n<!-- nyl:plan v1 {data} -->\n"
+        text = f"{markdown.rstrip()}\n\n<!-- nyl:plan v1 {encode_record(candidate)} -->\n"
         if len(text.encode()) <= limit:
             return text
     return markdown
@@ -99,11 +94,7 @@ def read_record(comment: str) -> PlanRecord:
     match = _LINE.fullmatch(comment.rstrip().rpartition("\n")[2])
     if match is None:
         return {}
-    try:
-        data = zlib.decompressobj().decompress(base64.b64decode(match[1]), _MAX_DECOMPRESSED)
-        return msgspec.json.decode(data, type=PlanRecord)
-    except (ValueError, zlib.error, msgspec.DecodeError):
-        return {}
+    return decode_record(match[1], PlanRecord) or {}
 
 
 def differences(reviewed: PlanRecord, current: PlanRecord) -> str:
@@ -159,8 +150,7 @@ def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str
         environment_record.replacements.update((row.unit, Replacements.of(row)) for row in rows)
     if not environments:
         return ""
-    data = zlib.compress(msgspec.json.encode(ShownRecord(head, environments)))
-    return f"\n\n<!-- nyl:shown v1 {base64.b64encode(data).decode()} -->"
+    return f"\n\n<!-- nyl:shown v1 {encode_record(ShownRecord(head, environments))} -->"
 
 
 def read_shown(comment: str) -> ShownRecord | None:
@@ -168,11 +158,7 @@ def read_shown(comment: str) -> ShownRecord | None:
     match = _SHOWN_LINE.search(comment.replace("\r\n", "\n"))
     if match is None:
         return None
-    try:
-        data = zlib.decompressobj().decompress(base64.b64decode(match[1]), _MAX_SHOWN_DECOMPRESSED)
-        return msgspec.json.decode(data, type=ShownRecord)
-    except (ValueError, zlib.error, msgspec.DecodeError):
-        return None
+    return decode_record(match[1], ShownRecord)
 
 
 def without_shown(comment: str) -> str:

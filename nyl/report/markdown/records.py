@@ -1,0 +1,24 @@
+"""Encode the records that comments keep in hidden lines."""
+
+import base64
+import zlib
+from typing import TypeVar
+
+import msgspec
+
+_MAX_DECOMPRESSED = 10_000_000
+_Record = TypeVar("_Record")
+
+
+def encode_record(record: object) -> str:
+    """Return a record as text that cannot end an HTML comment."""
+    return base64.b64encode(zlib.compress(msgspec.json.encode(record))).decode()
+
+
+def decode_record(text: str, kind: type[_Record]) -> _Record | None:
+    """Return the record that `encode_record` wrote, or None if it is corrupt."""
+    try:
+        data = zlib.decompressobj().decompress(base64.b64decode(text), _MAX_DECOMPRESSED)
+        return msgspec.json.decode(data, type=kind)
+    except (ValueError, zlib.error, msgspec.DecodeError):
+        return None
