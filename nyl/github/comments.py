@@ -4,7 +4,7 @@ A hidden marker identifies the comment, but only among those of the token's own 
 takes at most five reads and one write.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from functools import cached_property
@@ -63,8 +63,16 @@ def upsert(github: GitHub, target: CommentTarget, key: str, text: str, *, create
 
     Raises NYL-COMMENT-INVALID, NYL-COMMENT-DUPLICATE or client errors.
     """
-    body = marked_body(key, text)
+    marked_body(key, text)  # an invalid comment fails before any request
+    return revise(github, target, key, lambda previous: text, create=create)
+
+
+def revise(
+    github: GitHub, target: CommentTarget, key: str, compose: Callable[[str], str], *, create: bool = True
+) -> Upserted:
+    """Like `upsert`, but `compose` derives the text from the existing comment, or from '' if there is none."""
     thread = _Thread(github, target, key)
+    body = marked_body(key, compose(thread.existing.body if thread.existing else ""))
     decision = thread.decide(body)
     if decision.outcome is CommentOutcome.UPDATED:
         assert decision.existing is not None
@@ -142,11 +150,15 @@ class _Thread:
         self._target = target
         self._key = key
 
-    def decide(self, body: str) -> _Decision:
+    @cached_property
+    def existing(self) -> "IssueComment | None":
         ours = self._own_comments()
         if len(ours) > 1:
             raise _duplicates(self._target, self._key, ours)
-        existing = ours[0] if ours else None
+        return ours[0] if ours else None
+
+    def decide(self, body: str) -> _Decision:
+        existing = self.existing
         if existing is not None and same_text(existing.body, body):
             return _Decision(CommentOutcome.UNCHANGED, existing)
         # Read the head last to minimise the window between this check and the write.

@@ -8,6 +8,7 @@ import pytest
 from tests.action.conftest import Runners
 from tests.support.actions.events import Event, merge_group, pull_request, push, workflow_dispatch
 from tests.support.actions.steps import StepsRun
+from tests.support.gfm import page
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_faults import read_only, secondary_limit
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
@@ -209,6 +210,29 @@ def test_each_pull_request_of_a_push_is_compared_with_its_own_plan_and_gets_the_
     plans.on(push(second, earlier=[first]), **merged)
     assert commented() == [(1, "> [!WARNING]")]
     plans.on(push(second, earlier=[first]), command="reconcile", comment="always")
-    assert commented() == [(number, "## Reconcile of `dev`: 1 executed") for number in (2, 1)]
+    assert [each.number for each in server.comments if "`dev`: 1 executed" in each.body] == [2, 1]
+    plans.on(workflow_dispatch(second), command="reconcile", comment="always")
+    assert commented() == [(number, "## Reconcile of `dev`: no changes") for number in (2, 1)]
     plans.on(push(second, "refs/heads/release", [first]), comment="always", comment_key="release")
     assert 1 not in dict(commented())
+
+
+def test_a_result_keeps_a_failed_scripts_output_until_the_unit_runs_again(
+    plans: Plans, server: GitHubServer, world: World
+) -> None:
+    merged = world.unit("a", script=f"cat '{world.tmp}/output'; exit 1").commit()
+    server.pulls = [Pull(merge_sha=merged, state="closed")]
+
+    def result(output: str, **inputs: str) -> str:
+        (world.tmp / "output").write_text(f"{output}\n```\n@everyone\nlast line\n")
+        plans.on(push(merged), command="reconcile", comment="always", **inputs)
+        [comment] = server.comments
+        return comment.body
+
+    assert result("disk full").count("disk full") == 1
+    assert result("not run").count("disk full") == 1
+    assert result("not run", args="--source=unknown").count("disk full") == 1
+    assert not page(server.comments[0].body.split("\n", 1)[1].rpartition("<!--")[0]).live
+    world.nyl("recover", "-e", "dev", "--unit", "a", "--retry", "--reason", "Freed space")
+    retried = result("no quota")
+    assert (retried.count("disk full"), retried.count("no quota")) == (0, 1)

@@ -4,7 +4,6 @@ Write errors are logged and do not change the step's exit code.
 """
 
 import json
-import re
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import partial
@@ -13,7 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from nyl.cli.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles, comment_key, planned_units
-from nyl.cli.action.pull_requests import step_targets
+from nyl.cli.action.pull_requests import outdated_results, step_targets
 from nyl.cli.action.session import api_client
 from nyl.cli.shared.output import SUMMARY_LIMIT, Form, approve_workflow_url, diagnose, emit, summary_in
 from nyl.cli.shared.surroundings import Surroundings
@@ -28,11 +27,12 @@ from nyl.engine.model.results import Report, ReportKind
 from nyl.github.actions import add_to_summary, annotations, workflow_command, write_outputs
 from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere
-from nyl.github.comments import BODY_LIMIT, marker, own_comments
+from nyl.github.comments import BODY_LIMIT, CommentOutcome, marker, own_comments, revise
 from nyl.github.context import MERGE_GROUP, PUSH, WORKFLOW_DISPATCH, ActionsContext
 from nyl.report.documents import Document, WrittenReport, written_report
 from nyl.report.markdown.escape import clipped, prose
 from nyl.report.markdown.plan_record import PlanRecord, differences, own_changes, plan_record, read_record, with_record
+from nyl.report.markdown.result_record import RECORD_SIZE, result_comment
 from nyl.report.markdown.workflow_approvals import (
     WaitingUnit,
     approval_steps,
@@ -43,8 +43,6 @@ from nyl.report.markdown.workflow_approvals import (
 )
 
 _LONGEST_NOTE = 1_000
-_WAITING_RESULT = re.compile(r"^## Reconcile .*(?:awaiting approval|pending teardown)", re.MULTILINE)
-_CLEAN_RESULT = re.compile(r"^## Reconcile [^:]*: (?:no changes|(?:\d+ (?:executed|removed)(?:, )?)+)$", re.MULTILINE)
 
 
 class StepResult(StrEnum):
@@ -79,7 +77,9 @@ class _StepReport(Struct, frozen=True):
 
 
 _Compose = Callable[[int], str]
-"""A pull request's number -> its comment, or '' if it gets none."""
+"""A pull request's number -> its report, or '' if it gets none."""
+_Complete = Callable[[str, str], str]
+"""(report, the comment that it replaces or '') -> the new comment."""
 
 
 _RESULTS = {
@@ -119,7 +119,7 @@ def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surrou
     if inputs.summary:
         _summarise(step.summary, around.environ)
     if step.comments:
-        _write_comments(inputs, step, around)
+        _write_comments(inputs, step, document, around)
     if inputs.issue:
         from nyl.cli.action.drift import report_drift
 
@@ -155,17 +155,17 @@ def comment(inputs: ActionInputs, markdown: str, around: Surroundings, *, create
 
     Without `create`, only an existing comment is updated. Earlier releases offered this function.
     """
-    _comment(inputs, lambda number: markdown, around, create)
+    _comment(inputs, lambda number: markdown, lambda text, previous: text, around, create)
 
 
-def _comment(inputs: ActionInputs, compose: _Compose, around: Surroundings, create: bool) -> None:
+def _comment(inputs: ActionInputs, compose: _Compose, complete: _Complete, around: Surroundings, create: bool) -> None:
     context = None
     try:
         context = ActionsContext.from_environ(around.environ)
         if context is not None and context.event == WORKFLOW_DISPATCH and inputs.approve_workflow:
             context = replace(context, event=PUSH)  # a manual deployment reports to its commit's pull request too
         if context is not None and wants_comment(inputs.comment, context):
-            _post(inputs, compose, context, around, create)
+            _post(inputs, compose, complete, context, around, create)
     except Exception as error:
         _report_failure(inputs.comment, error, context)
 
@@ -303,7 +303,7 @@ def _with_approval_steps(
     added = "\n" + "\n\n".join(steps)
     return replace(
         step,
-        markdown=with_plans(step.markdown + added, units, _comment_limit(inputs)),
+        markdown=with_plans(step.markdown + added, units, _comment_limit(inputs) - RECORD_SIZE),
         summary=with_plans(step.summary + added, units, SUMMARY_LIMIT),
     )
 
@@ -374,12 +374,18 @@ def _summarise(markdown: str, environ: Mapping[str, str]) -> None:
         _warn(f"The summary of this job could not be written: {error.strerror}.")
 
 
-def _write_comments(inputs: ActionInputs, step: _StepReport, process: Surroundings) -> None:
+def _write_comments(inputs: ActionInputs, step: _StepReport, document: Document | None, process: Surroundings) -> None:
+    def complete(markdown: str, previous: str) -> str:
+        if inputs.operation not in (Operation.RECONCILE, Operation.TEARDOWN):
+            return markdown
+        commit = process.environ.get("GITHUB_SHA", "")
+        return result_comment(markdown, document, commit, previous, _comment_limit(inputs))
+
     has_news = not step.report.up_to_date or bool(step.report.diagnostics) or step.report.changes_policies
     create = has_news or inputs.comment is not CommentMode.CHANGES
-    _comment(inputs, partial(_step_comment, step), process, create)
+    _comment(inputs, partial(_step_comment, step), complete, process, create)
     if inputs.operation is Operation.RECONCILE and step.exit is not Exit.ERROR:
-        _update_waiting_comments(inputs, step.markdown, process)
+        _update_earlier_results(inputs, step.markdown, complete, process)
 
 
 def _step_comment(step: _StepReport, number: int) -> str:
@@ -397,10 +403,14 @@ def _has_failed(step: _StepReport) -> bool:
 
 
 def _post(
-    inputs: ActionInputs, compose: _Compose, context: ActionsContext, process: Surroundings, create: bool
+    inputs: ActionInputs,
+    compose: _Compose,
+    complete: _Complete,
+    context: ActionsContext,
+    process: Surroundings,
+    create: bool,
 ) -> None:
     from nyl.cli.comment import CommentResult, postable
-    from nyl.github.comments import CommentOutcome, upsert
 
     github = api_client(inputs.token, context, process)
     targets = step_targets(github, context, process)
@@ -412,7 +422,7 @@ def _post(
         if not (markdown := compose(target.number)):
             continue
         try:
-            upserted = upsert(github, target, key, postable(github, target, markdown), create=create)
+            upserted = revise(github, target, key, partial(complete, postable(github, target, markdown)), create=create)
         except NylError as error:  # the other pull requests still get their comments
             _report_failure(inputs.comment, error, context)
             continue
@@ -422,29 +432,20 @@ def _post(
             write_out(CommentResult(key, target, upserted).text)
 
 
-def _update_waiting_comments(inputs: ActionInputs, markdown: str, process: Surroundings) -> None:
-    """After a manual run, such as `nyl-approve`, replace the results that still report waiting units.
-
-    The branch may have moved since they were posted, so they can be on any recently merged pull request.
-    """
+def _update_earlier_results(inputs: ActionInputs, markdown: str, complete: _Complete, process: Surroundings) -> None:
+    """After a manual run, such as `nyl-approve`, replace the results that it outdates."""
     if inputs.comment is not CommentMode.ALWAYS or process.environ.get("GITHUB_EVENT_NAME") != WORKFLOW_DISPATCH:
         return
-    from nyl.cli.action.review import merged_requests
-    from nyl.cli.action.session import open_workspace
     from nyl.cli.comment import CommentResult
-    from nyl.github.comments import has_marker, upsert
 
     try:
         if (context := ActionsContext.from_environ(process.environ)) is None:
             return
-        github, key = api_client(inputs.token, context, process), comment_key(inputs)
-        for request in merged_requests(open_workspace(process), github, context.repository):
-            target = CommentTarget(request.repository, request.number)
-            body = next((each.body for each in own_comments(github, target) if has_marker(each.body, key)), "")
-            if _WAITING_RESULT.search(body):
-                write_out(CommentResult(key, target, upsert(github, target, key, markdown, create=False)).text)
-            elif _CLEAN_RESULT.search(body) and request.merge_sha != context.sha:
-                return  # nothing waited after that merge
+        github = api_client(inputs.token, context, process)
+        key = comment_key(inputs)
+        for target in outdated_results(github, context, key, process):
+            upserted = revise(github, target, key, partial(complete, markdown), create=False)
+            write_out(CommentResult(key, target, upserted).text)
     except Exception as error:
         _report_failure(CommentMode.AUTO, error, None)
 

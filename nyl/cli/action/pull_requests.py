@@ -1,5 +1,6 @@
 """Find the pull requests that a step reports to."""
 
+from collections.abc import Iterator
 from functools import partial
 
 from nyl.cli.action.session import open_workspace
@@ -9,8 +10,9 @@ from nyl.core.diagnostics import NylError
 from nyl.github.actions import workflow_command
 from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere, comment_target
-from nyl.github.comments import commit_pull_requests
+from nyl.github.comments import commit_pull_requests, has_marker, own_comments
 from nyl.github.context import ActionsContext
+from nyl.report.markdown.result_record import read_result
 
 
 def step_targets(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget] | Nowhere:
@@ -20,6 +22,26 @@ def step_targets(github: GitHub, context: ActionsContext, process: Surroundings)
     if isinstance(last, Nowhere):
         return earlier or last
     return [last, *earlier]
+
+
+def outdated_results(
+    github: GitHub, context: ActionsContext, key: str, process: Surroundings
+) -> Iterator[CommentTarget]:
+    """Yield the pull requests whose result a manual run replaces. Raises client and remote errors.
+
+    These results describe the run's commit, or report waiting units. The branch may have moved since a unit began to
+    wait, so they can be on any recently merged pull request.
+    """
+    from nyl.cli.action.review import merged_requests
+
+    for request in merged_requests(open_workspace(process), github, context.repository):
+        target = CommentTarget(request.repository, request.number)
+        body = next((each.body for each in own_comments(github, target) if has_marker(each.body, key)), "")
+        result = read_result(body)
+        if result.waits or result.commit == context.sha:
+            yield target
+        elif result.is_clean and request.merge_sha != context.sha:
+            return  # nothing waited after that merge
 
 
 def _merged_earlier(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget]:
