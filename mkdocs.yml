@@ -61,7 +61,6 @@ nav:
   - Operations:
       - Status page: operations/status-page.md
       - Troubleshooting: operations/troubleshooting.md
-      - Why a unit stops: operations/stops.md
       - Failed and interrupted runs: operations/recovery.md
       - Rollback: operations/rollback.md
       - Drift: operations/drift.md
@@ -82,6 +81,7 @@ nav:
       - Execution keys: reference/execution-keys.md
       - Run behavior: reference/runs.md
       - Resource claims: reference/claims.md
+      - Why a unit stops: reference/stops.md
       - Recovery rules: reference/recovery.md
       - Renames and moves: reference/moves.md
       - Command execution: reference/command-execution.md

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
+from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation, Report, UnitReport
 from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, ProducerWait
@@ -27,8 +27,7 @@ def reason_text(unit: UnitReport) -> str:
     """Return why a unit runs, ran or waits, followed by its detail. The result may be empty."""
     if unit.wait is not None:
         return _wait_text(unit, unit.wait)
-    clauses = dict.fromkeys(clauses_of(Clauses(unit.reason, unit.detail)))
-    return reworded(Clauses(*clauses), unit.changed)
+    return reworded(Clauses(unit.reason, unit.detail), unit.changed)
 
 
 def detail_text(unit: UnitReport) -> str:
@@ -49,7 +48,7 @@ def reworded(text: object, changed: Explanation | None = None) -> str:
     parts = [reworded(part, own) for part in text.parts if not isinstance(part, Awaited)]
     if awaited := [part.producer for part in text.parts if isinstance(part, Awaited)]:
         parts.append(f"waits for {_names(awaited)}")
-    return text.separator.join(parts)
+    return text.separator.join(dict.fromkeys(parts) if isinstance(text, Clauses) else parts)
 
 
 def changes_text(changed: Explanation | None, *, with_values: bool = True) -> str:

@@ -11,7 +11,7 @@ from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKi
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.report.facts import counts_text, state_word
-from nyl.report.reasons import has_policy_result, is_denied
+from nyl.report.reasons import has_policy_result, is_denied, runs_after_producers
 from nyl.report.terminal import colored, one_line, wrapped
 from nyl.units.outcomes import ResourceAction
 
@@ -168,7 +168,7 @@ def _has_errors(report: Report) -> bool:
 
 def _planned(unit: UnitReport) -> str:
     if unit.wait is not None:
-        return "may run"
+        return "to run" if runs_after_producers(unit) else "may run"
     if is_denied(unit):
         return "denied"
     if unit.cause is Cause.NEWER_COMMIT:
