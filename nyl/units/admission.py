@@ -15,7 +15,7 @@ from nyl.core.diagnostics import NylError
 from nyl.project.resources import Admission
 from nyl.project.secrets import SecretsProvider, VariableSecrets, how_to_set
 from nyl.project.units import RenderedUnit
-from nyl.units.driver import Driver, UsesSecrets
+from nyl.units.driver import Driver, ReceiptFacts, UsesSecrets
 from nyl.units.outcomes import Failed, FailureCategory
 
 WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
@@ -67,10 +67,20 @@ class Admitted:
 
 
 def admit_unit(
-    spec: Mapping[str, Any], environ: Mapping[str, str], provider: SecretsProvider | None, keys: Collection[str] = ()
+    spec: Mapping[str, Any],
+    environ: Mapping[str, str],
+    provider: SecretsProvider | None,
+    keys: Collection[str] = (),
+    recorded: ReceiptFacts | None = None,
 ) -> Admitted:
-    """Return the variables for a unit's resolved spec. Without a provider, `env.secrets` is skipped."""
+    """Return the variables for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
+
+    Pass `recorded` if the spec comes from the state, where the user cannot edit it.
+    """
     env = spec.get("env", {})
+    allow_empty = env.get("allowEmptySecrets", ())
+    if recorded is not None and recorded.allows_empty_secrets:
+        allow_empty = (*env.get("secrets", {}).values(), *keys)
     return admit(
         env.get("passthrough", ()),
         {} if provider is None else env.get("secrets", {}),
@@ -79,7 +89,8 @@ def admit_unit(
         keys,
         optional=env.get("optional", ()),
         assigned=env.get("values", {}),
-        allow_empty=env.get("allowEmptySecrets", ()),
+        allow_empty=allow_empty,
+        is_editable=recorded is None,
     )
 
 
@@ -93,12 +104,13 @@ def admit(
     optional: Sequence[str] = (),
     assigned: Mapping[str, Any] = MappingProxyType({}),
     allow_empty: Collection[str] = (),
+    is_editable: bool = True,
 ) -> Admitted:
     """Build a unit's environment. `secrets` maps variable names to keys; `keys` are the driver's own secrets.
 
     The provider is queried only if secrets are needed, and if it fails they are all missing. `assigned` values override
     runner variables; None unsets one. An empty secret is missing unless its key is in `allow_empty`, because CI systems
-    pass an undefined secret as an empty string.
+    pass an undefined secret as an empty string. Messages suggest editing the spec only if it `is_editable`.
     """
     unset = [name for name in passthrough if not _is_pattern(name) and name not in environ and name not in assigned]
     missing = [f"environment variable {name} is not set on the runner" for name in unset]
@@ -111,7 +123,7 @@ def admit(
     values, problems = _read_secrets((*secrets.values(), *keys), provider)
     secret_variables = {name: values[key] for name, key in secrets.items() if key in values}
     if not problems:
-        problems = _secret_problems(secrets, keys, values, allow_empty, provider)
+        problems = _secret_problems(secrets, keys, values, allow_empty, provider, is_editable=is_editable)
     to_mask = [*values.values(), *(value for name, value in passed.items() if _is_credential(name, value))]
     return Admitted(
         variables={**variables, **secret_variables},
@@ -221,15 +233,16 @@ def _secret_problems(
     values: Mapping[str, str],
     allow_empty: Collection[str],
     provider: SecretsProvider,
+    *,
+    is_editable: bool,
 ) -> list[str]:
     uses = [(key, f"secret {key} (for {name})") for name, key in secrets.items()]
     uses += [(key, f"secret {key}") for key in dict.fromkeys(keys)]
     missing = [f"{use} does not exist: {how_to_set(provider, key)}" for key, use in uses if key not in values]
-    missing += [
-        f"{use} is empty: {how_to_set(provider, key)}, or add {key} to `spec.env.allowEmptySecrets`"
-        for key, use in uses
-        if values.get(key) == "" and key not in allow_empty
-    ]
+    for key, use in uses:
+        if values.get(key) == "" and key not in allow_empty:
+            alternative = f", or add {key} to `spec.env.allowEmptySecrets`" if is_editable else ""
+            missing.append(f"{use} is empty: {how_to_set(provider, key)}{alternative}")
     invalid = [
         f"secret {key} contains a NUL character, which is not allowed in environment variables"
         for key, value in values.items()

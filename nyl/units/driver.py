@@ -71,6 +71,8 @@ class ReceiptFacts:
     """The unit's incarnation, if it has one."""
     drifted: bool = False
     """Whether to overwrite manual changes, because drift was detected or an operator forced the run."""
+    allows_empty_secrets: bool = False
+    """Whether the unit was recorded by a release that passed empty secrets, so that its spec does not list them."""
 
 
 @dataclass(frozen=True)

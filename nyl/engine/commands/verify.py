@@ -33,6 +33,7 @@ from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.states import runner_name, stored_artifact
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.attempts import predates_empty_secret_check
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
@@ -201,7 +202,8 @@ class _Verification:
         receipt = observed.receipt
         assert receipt is not None
         artifacts = {key: artifact(snapshot, name, key) for key in receipt.artifacts}
-        return ReceiptFacts(receipt.outputs, artifacts, observed.unit.uid)
+        allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
+        return ReceiptFacts(receipt.outputs, artifacts, observed.unit.uid, allows_empty_secrets=allows_empty)
 
     def _has_new_findings(self, results: _Results, snapshot: StateSnapshot) -> bool:
         return bool(changed_attestations(results.checks, snapshot)) or any(

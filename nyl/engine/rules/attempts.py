@@ -60,6 +60,17 @@ def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     return document.unit.kind == SCRIPT_KIND and last_success(document, observed) is None
 
 
+def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit may have been deployed with an empty secret that its spec does not allow.
+
+    Releases up to 0.1.0 passed empty secrets. Only a receipt records the release, so a unit that never succeeded
+    counts unless it has a start record, which no earlier release wrote.
+    """
+    if observed is not None and observed.receipt is not None:
+        return observed.receipt.nyl_version == "0.1.0"
+    return not attempts_of(document, observed).source_commit
+
+
 def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[Producer, ...]:
     """Return the producers that a unit's resources may use: those of its last success and of every later attempt."""
     if not may_exist(document, observed):

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import Problems
 from nyl.core.structs import replace
-from nyl.engine.rules.attempts import has_attempt, inherit_attempts, without_void_attempts
+from nyl.engine.rules.attempts import has_attempt, inherit_attempts, predates_empty_secret_check, without_void_attempts
 from nyl.engine.rules.attestations import Dependencies, UnitAttestations
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, held_without_incarnation
 from nyl.engine.rules.lifecycle import abandon_command, after_removal, is_permitted
@@ -191,10 +191,11 @@ class Ledger(Struct, dict=True):
         """Return the unit's latest receipt in the form that drivers receive."""
         observed, recorded = self.observed_of(unit), self.desired_of(unit)
         uid = recorded.unit.uid if recorded else None
+        allows_empty = recorded is not None and predates_empty_secret_check(recorded, observed)
         if observed is None or observed.receipt is None:
-            return ReceiptFacts(uid=uid)
+            return ReceiptFacts(uid=uid, allows_empty_secrets=allows_empty)
         artifacts = {name: self.artifact(unit, name) for name in observed.receipt.artifacts}
-        return ReceiptFacts(observed.receipt.outputs, artifacts, uid)
+        return ReceiptFacts(observed.receipt.outputs, artifacts, uid, allows_empty_secrets=allows_empty)
 
     def provenance_of(self, unit: str) -> Provenance | None:
         """Return the origin of the unit's latest receipt: a run or the snapshot."""

@@ -8,6 +8,7 @@ from nyl.engine.rules.attempts import (
     is_unproven,
     last_success,
     may_exist,
+    predates_empty_secret_check,
     producers_of,
     start_record,
     with_known_attempts,
@@ -193,3 +194,16 @@ def test_a_new_unit_that_never_started_keeps_its_uid_but_no_claim(claims, kept):
 def test_the_last_success_does_not_nest_earlier_attempts():
     assert last_success(start_record(V3, SECOND, UPDATED), UPDATED) == V2
     assert last_success(THIRD, FAILED).execution_key == KEY
+
+
+@table(
+    "document, known, expected",
+    {
+        "deployed by 0.1.0": (V1, observed(receipt=receipt(nyl_version="0.1.0")), True),
+        "deployed by 0.2.0": (V1, observed(receipt=receipt(nyl_version="0.2.0")), False),
+        "only failed, under an earlier release": (V1, NEVER_APPLIED, True),
+        "only failed, under this release": (FIRST, NEVER_APPLIED, False),
+    },
+)
+def test_only_a_unit_of_an_earlier_release_may_have_run_with_an_empty_secret(document, known, expected):
+    assert predates_empty_secret_check(document, known) is expected
