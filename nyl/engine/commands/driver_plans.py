@@ -30,7 +30,7 @@ from nyl.engine.run.teardown_reports import Deletions
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import Enforcement
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
-from nyl.units.driver import Capability
+from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
 
 if TYPE_CHECKING:  # an empty plan does not import these
@@ -61,6 +61,8 @@ class Plannable(Struct, frozen=True):
     request_claims: Callable[["UnitExecutor"], object] | None = None
     subject: "Project | DesiredUnit | None" = None
     """What policies select by: the project of an execution, or the document of a teardown."""
+    recorded: ReceiptFacts | None = None
+    """Set for a teardown."""
 
 
 class SpooledPlan(Struct, frozen=True):
@@ -250,7 +252,7 @@ def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | Spoo
             return planned
         return (policies.preview(planned, context) if policies else None) or replace(planned, document=None)
 
-    outcome = executor.work(change.unit, change.place, plan_and_check, spec=change.spec)
+    outcome = executor.work(change.unit, change.place, plan_and_check, spec=change.spec, recorded=change.recorded)
     spool = workspace.spool
     if spool and isinstance(outcome, Planned) and isinstance(text := spool.store(outcome.text), SpooledText):
         return SpooledPlan(replace(outcome, text=""), text)
@@ -328,7 +330,8 @@ def _teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Planna
         executor.claims.preview_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 
     is_resumed = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
-    return Plannable(unit, recorded.place, run_plan, request_claims=request, subject=None if is_resumed else document)
+    subject = None if is_resumed else document
+    return Plannable(unit, recorded.place, run_plan, request_claims=request, subject=subject, recorded=receipt)
 
 
 def _plan_changes(

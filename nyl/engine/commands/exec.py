@@ -119,7 +119,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
         return _RepairResult(record, command, outcome)
 
     with open_executor(Invocation.unrendered(workspace, operation.author), units) as executor:
-        repair = executor.work(recorded.unit, recorded.place, work)
+        repair = executor.work(recorded.unit, recorded.place, work, recorded=receipt)
     return _report(request, unit, repair, tuple(executor.warnings))
 
 

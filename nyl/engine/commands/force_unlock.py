@@ -16,6 +16,7 @@ from nyl.engine.prepare.checkouts import RecordedUnits
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import state_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.attempts import predates_empty_secret_check
 from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import named_units
 from nyl.state.model.documents import DesiredUnit
@@ -50,6 +51,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     recorded = units.read((document,))[name]
     if isinstance(recorded, NylError):
         raise recorded
+    receipt = ReceiptFacts(allows_empty_secrets=predates_empty_secret_check(document, snapshot.observed.get(name)))
 
     def work(context: "UnitContext") -> ToolOutcome:
         def show(text: str) -> None:
@@ -57,10 +59,10 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
                 context.sink(line)
 
         progress = partial(workspace.progress, environment)
-        return run_unit_tool(recorded, ReceiptFacts(), unlock_arguments(lock_id), context, show, progress)
+        return run_unit_tool(recorded, receipt, unlock_arguments(lock_id), context, show, progress)
 
     with open_executor(Invocation.unrendered(workspace), units) as executor:
-        outcome = executor.work(recorded.unit, recorded.place, work)
+        outcome = executor.work(recorded.unit, recorded.place, work, recorded=receipt)
     outcome = ToolOutcome(outcome.message) if isinstance(outcome, Failed) else outcome
     if outcome.problem:
         raise NylError(

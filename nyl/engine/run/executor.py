@@ -104,7 +104,9 @@ class UnitExecutor(Struct, frozen=True):
         from nyl.units.execution import inspect
 
         unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
-        outcome = self.work(unit, recorded.place, lambda context: inspect(unit.driver, resolved, context, receipt))
+        outcome = self.work(
+            unit, recorded.place, lambda context: inspect(unit.driver, resolved, context, receipt), recorded=receipt
+        )
         return Unknown(outcome.message) if isinstance(outcome, Failed) else outcome
 
     def verify(self, recorded: RecordedUnit, receipt: ReceiptFacts) -> VerifyOutcome:
@@ -113,7 +115,9 @@ class UnitExecutor(Struct, frozen=True):
 
         unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
         self.invocation.workspace.progress(self.environment, f"verifying {unit.name}")
-        return self.work(unit, recorded.place, lambda context: verify(unit.driver, resolved, context, receipt))
+        return self.work(
+            unit, recorded.place, lambda context: verify(unit.driver, resolved, context, receipt), recorded=receipt
+        )
 
     def tear_down(
         self,
@@ -137,7 +141,7 @@ class UnitExecutor(Struct, frozen=True):
                 digest, context, lambda: plan_teardown(*call), lambda: tear_down(*call, order), policies
             )
 
-        return self.work(unit, recorded.place, act)
+        return self.work(unit, recorded.place, act, recorded=receipt)
 
     def policies_of(self, unit: CheckedUnit, subject: "Project | DesiredUnit") -> "PolicyCheck | None":
         """Select the policies for an execution from a project, or for the teardown of a recorded unit."""
@@ -195,10 +199,11 @@ class UnitExecutor(Struct, frozen=True):
         act: Callable[[UnitContext], _Outcome],
         approved_digest: str | None = None,
         spec: Mapping[str, Any] | None = None,
+        recorded: ReceiptFacts | None = None,
     ) -> _Outcome | Failed:
         """Prepare a slot for a unit and call `act` in it. A failure during preparation has no effects.
 
-        `spec` is the resolved spec; a recorded unit already has it.
+        `spec` is a declared unit's resolved spec. A recorded unit already has one, and passes `recorded` instead.
         """
         from nyl.units.context import private_folder
 
@@ -207,7 +212,7 @@ class UnitExecutor(Struct, frozen=True):
             return self._refuse(unit, request.error)
         rendered, workspace = unit.rendered, self.invocation.workspace
         keys = secret_keys(unit.driver, rendered.spec)
-        admitted = admit_unit(spec or rendered.spec, workspace.environ, self.secrets, keys)
+        admitted = admit_unit(spec or rendered.spec, workspace.environ, self.secrets, keys, recorded)
         missing = admitted.failure()
         if missing is not None:
             return replace(missing, started=False)

@@ -36,3 +36,19 @@ def test_validate_reports_variables_that_cannot_take_effect(world: World) -> Non
     assert fixes.keys() == {"flat", "typo", "reserved", "whole", "twice"}
     assert "spec.env.values" in fixes["flat"]
     assert fixes["typo"] == "did you mean optional?"
+
+
+def test_an_empty_secret_blocks_a_teardown_unless_an_earlier_release_deployed_the_unit(world: World) -> None:
+    env = {"secrets": {"OPT": "opt"}}
+    world.environment().unit("old", env=env, verify="true", teardown="true").unit("new", env=env, teardown="true")
+    world.initialise().reconcile(environ={"NYL_SECRET_OPT": "some-value"})
+    world.edit_state("observed/units/old.yaml", " nyl: .*", " nyl: 0.1.0")
+    world.environ["NYL_SECRET_OPT"] = ""
+    world.nyl("verify", "-e", "dev", "--unit", "old")
+
+    world.remove("units").commit()
+    result = world.reconcile("--allow-teardown", exits=3)
+
+    assert result.verdicts()["old"] == "removed"
+    assert "secret opt (for OPT) is empty: set `NYL_SECRET_OPT`" in result.unit("new")["detail"]
+    assert "spec.env" not in result.stdout
