@@ -14,8 +14,8 @@ from urllib.parse import quote, quote_plus, unquote
 from weakref import WeakSet
 
 MASK = "***"
+SHORTEST_MASKED = 4
 
-_SHORTEST = 4
 _DISTINCTIVE = 8
 _WRAPPED_AT = (64, 76)
 _SHORTEST_NUMBER = 6
@@ -96,7 +96,7 @@ class Masker:
         """Check whether a JSON value equals a secret or contains an encoding of at least 8 characters."""
         known = self._known
         return any(
-            (len(text) >= _SHORTEST and text in known.secrets) or any(form in text for form in known.distinctive)
+            (len(text) >= SHORTEST_MASKED and text in known.secrets) or any(form in text for form in known.distinctive)
             for text in (*_strings(value), *_numbers(value), *_keys(value))
         )
 
@@ -124,6 +124,15 @@ class DisplayMasker(Masker):
     def reveals(self, value: Any) -> bool:
         """Check a JSON value against the secrets, but not the hidden values."""
         return self.secrets.reveals(value)
+
+
+def revealed_secrets(secrets: Mapping[str, Any], value: Any) -> Iterator[str]:
+    """Yield the names of the secrets that a JSON value reveals. See `Masker.reveals`."""
+    for name, secret in secrets.items():
+        masker = Masker()
+        masker.add_value(secret)
+        if masker.reveals(value):
+            yield name
 
 
 def mask_urls(text: str) -> str:
@@ -284,8 +293,8 @@ def _items(value: Any) -> Iterable[Any]:
 def _forms(secret: str) -> frozenset[str]:
     lines = [line.strip() for line in _LINE_ENDS.split(secret) if not _ARMOUR.fullmatch(line.strip())]
     parts = {secret, secret.strip(), *lines, *url_passwords(secret)}
-    forms = {form for part in parts if len(part) >= _SHORTEST for form in _encodings(part)}
-    return frozenset(form for form in forms if len(form) >= _SHORTEST)
+    forms = {form for part in parts if len(part) >= SHORTEST_MASKED for form in _encodings(part)}
+    return frozenset(form for form in forms if len(form) >= SHORTEST_MASKED)
 
 
 @lru_cache(maxsize=256)

@@ -4,14 +4,14 @@ import json
 import os
 import pwd
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from types import MappingProxyType
 from typing import Any, cast
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.project.resources import Admission
 from nyl.project.secrets import SecretsProvider, VariableSecrets, how_to_set
 from nyl.project.units import RenderedUnit
@@ -54,10 +54,29 @@ class Admitted:
     """The base variables and those declared in `spec.env`. The context adds TMPDIR."""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The secrets that the driver requested, by key."""
-    secret_values: tuple[str, ...] = field(default=(), repr=False)
-    """The values to mask."""
     missing: tuple[str, ...] = ()
     """One error message per missing variable or secret."""
+    named_secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The values to mask, by a name for messages such as `secret db-password`."""
+    is_editable: bool = True
+    """Whether the user can edit the spec. A recorded one is fixed."""
+
+    @property
+    def secret_values(self) -> tuple[str, ...]:
+        """The distinct values to mask."""
+        return tuple(dict.fromkeys(self.named_secrets.values()))
+
+    def warnings(self, environment: str, unit: str) -> Iterator[Diagnostic]:
+        """Warn about each secret that is too short to mask."""
+        from nyl.core.masking import SHORTEST_MASKED
+
+        fix = "use a longer value"
+        if self.is_editable:
+            fix += ", or move it to `spec.env.values` if it is not confidential"
+        for name, value in self.named_secrets.items():
+            if 0 < len(value.strip()) < SHORTEST_MASKED:
+                message = f"nyl cannot mask {name}, because it has fewer than {SHORTEST_MASKED} characters."
+                yield Diagnostic(Code.SECRET_UNMASKED, message, fix, Severity.WARNING, environment, unit)
 
     def failure(self) -> Failed | None:
         """Return a failure if credentials are missing."""
@@ -124,12 +143,14 @@ def admit(
     secret_variables = {name: values[key] for name, key in secrets.items() if key in values}
     if not problems:
         problems = _secret_problems(secrets, keys, values, allow_empty, provider, is_editable=is_editable)
-    to_mask = [*values.values(), *(value for name, value in passed.items() if _is_credential(name, value))]
+    named_secrets = {f"secret {key}": value for key, value in values.items()}
+    named_secrets |= {f"variable {name}": value for name, value in passed.items() if _is_credential(name, value)}
     return Admitted(
         variables={**variables, **secret_variables},
         secrets={key: values[key] for key in keys if key in values},
-        secret_values=tuple(dict.fromkeys(to_mask)),
         missing=(*missing, *problems),
+        named_secrets=named_secrets,
+        is_editable=is_editable,
     )
 
 

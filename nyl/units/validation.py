@@ -16,7 +16,7 @@ from msgspec import Struct
 from nyl.core.canonical import digest, finite, is_deeper, is_digest, no_constant, unique_keys
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.masking import Masker, RunnerValues, has_url_password
+from nyl.core.masking import Masker, RunnerValues, has_url_password, revealed_secrets
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
 from nyl.project.units import OutputDeclaration
@@ -55,7 +55,18 @@ _OUTCOMES = (
     *(Verified, NotApplied, Unknown, NativeCommand),
 )
 _DATA_FIELDS = frozenset(
-    {"outputs", "artifacts", "attestations", "progress", "argv", "variables", "cwd", "keeps", "document"}
+    {
+        "outputs",
+        "artifacts",
+        "attestations",
+        "progress",
+        "argv",
+        "variables",
+        "cwd",
+        "keeps",
+        "document",
+        "state_version",
+    }
 )
 """The fields that masking would corrupt. They are either rejected if they contain a secret, or never shown."""
 _CHECKED_FIELDS = frozenset({"digest", "category", "resources"})
@@ -420,12 +431,23 @@ def _to_plain_data(value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _reject_secrets(context: UnitContext, checked: CheckedOutputs, artifacts: Mapping[str, Any]) -> None:
-    for label, values in (("output", checked.stored), ("artifact", artifacts)):
-        for name, value in values.items():
-            if context.masker.reveals(value) or (label == "artifact" and context.masker.reveals(name)):
-                raise OutputsInvalid(
-                    f"{label} {name} cannot be stored because it contains a secret or a sensitive output"
-                )
+    for name, value in checked.stored.items():
+        if context.masker.reveals(value):
+            problem = _describe_secret(context, checked, value)
+            raise OutputsInvalid(f"output {name} {problem}; otherwise declare output {name} with `sensitive: true`")
+    for name, value in artifacts.items():
+        if context.masker.reveals([name, value]):
+            raise OutputsInvalid(f"artifact {name} {_describe_secret(context, checked, [name, value])}")
+
+
+def _describe_secret(context: UnitContext, checked: CheckedOutputs, value: Any) -> str:
+    """Name the secrets that a value contains. Those that a driver masked have no name."""
+    secrets = {
+        **context.named_secrets,
+        **{f"sensitive output {name}": each for name, each in checked.sensitive.items()},
+    }
+    found = " and ".join(revealed_secrets(secrets, value)) or "a secret"
+    return f"cannot be stored because it contains {found}; if that is a coincidence, use a longer, random secret"
 
 
 def _check_attestations(unit: ResolvedUnit, context: UnitContext, reported: object) -> dict[str, Any]:

@@ -93,7 +93,7 @@ def test_an_output_that_holds_a_sensitive_one_is_rejected(module: Module) -> Non
         LOCAL + output("password", '"canary-secret"', "sensitive = true") + output("url", '"db:canary-secret@host"')
     )
     module.outputs = {"password": SECRET, "url": OutputDeclaration("string")}
-    assert "output url cannot be stored because it contains a secret" in refused(module.apply())
+    assert "output url cannot be stored because it contains sensitive output password" in refused(module.apply())
 
 
 def test_a_change_to_outputs_only_is_applied(module: Module) -> None:
