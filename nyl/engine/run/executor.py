@@ -234,6 +234,7 @@ class UnitExecutor(Struct, frozen=True):
             context.restore = lambda: slot.prepare(place)
             context.check_claims = partial(self._confirm, unit) if request else None
             self.warnings.extend(replace(warning, unit=unit.name) for warning in place.warnings(self.environment))
+            self.warnings.extend(admitted.warnings(self.environment, unit.name))
             failed = True
             try:
                 outcome = act(context)
@@ -274,6 +275,7 @@ class UnitExecutor(Struct, frozen=True):
             cancellation=workspace.cancellation,
             shared=workspace.unit_cache_folder,
             withheld=frozenset(workspace.environ.keys() - admitted.variables.keys()),
+            named_secrets=admitted.named_secrets,
         )
 
     def _sink(self, unit: str, stack: ExitStack, is_setup: Callable[[], bool]) -> "Sink":

@@ -52,3 +52,15 @@ def test_an_empty_secret_blocks_a_teardown_unless_an_earlier_release_deployed_th
     assert result.verdicts()["old"] == "removed"
     assert "secret opt (for OPT) is empty: set `NYL_SECRET_OPT`" in result.unit("new")["detail"]
     assert "spec.env" not in result.stdout
+
+
+def test_a_secret_that_is_a_common_word_or_too_short_to_mask_is_named(world: World) -> None:
+    world.environ |= {"NYL_SECRET_DB_PASSWORD": "postgres", "NYL_SECRET_PIN": "731"}
+    env = {"secrets": {"PASSWORD": "db-password", "PIN": "pin"}}
+    world.environment().unit("db", env=env, writes={"host": "postgres.internal"})
+
+    result = world.initialise().reconcile(exits=3)
+
+    assert "contains secret db-password; if that is a coincidence, use a longer" in result.unit("db")["detail"]
+    (warning,) = (each["message"] for each in result.diagnostics if each["code"] == "NYL-SECRET-UNMASKED")
+    assert warning == "nyl cannot mask secret pin, because it has fewer than 4 characters."
