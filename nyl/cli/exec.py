@@ -48,8 +48,8 @@ def command(
 ) -> "Exit":
     """Run a held unit's CLI, such as terraform, against its recorded configuration.
 
-    The repair is recorded before the tool starts. After `nyl resume`, the unit's next execution requires approval with
-    a change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
+    A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
+    change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
     """
     from nyl.cli.shared.inert_output import inert_output
     from nyl.cli.shared.invocation import View, run_leased

@@ -26,6 +26,7 @@ from nyl.units.outcomes import (
     Failed,
     FailureCategory,
     InspectOutcome,
+    NativeCommand,
     NativeOutcome,
     Outcome,
     PlanOutcome,
@@ -141,6 +142,16 @@ def native(
     return _call_driver(
         unit, context, lambda: validate_native(unit, capable.native(unit, context, receipt, arguments)), _driver_error
     )
+
+
+def state_version(command: NativeCommand) -> str | None:
+    """Return the version of the state that a command works on, or None if it is unknown."""
+    if command.state_version is None:
+        return None
+    try:
+        return command.state_version()
+    except Exception:  # Whatever the driver raises, the caller assumes that the state changed.
+        return None
 
 
 def _plan(

@@ -1,6 +1,6 @@
 """The outcomes that drivers return, as plain data."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
@@ -197,6 +197,8 @@ class NativeCommand:
     """Defaults to the project directory in the checkout."""
     keeps: Mapping[Path, Path] = field(default_factory=dict)
     """Files to copy out of the temporary checkout if the command creates them, with their destinations."""
+    state_version: Callable[[], str] | None = None
+    """Returns a value that changes whenever the unit's state does, and raises if the state cannot be read."""
 
 
 NativeOutcome = NativeCommand | Failed

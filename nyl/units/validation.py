@@ -252,7 +252,7 @@ def validate_native(unit: ResolvedUnit, answer: object) -> NativeOutcome:
     argv, variables = tuple(answer.argv), dict(answer.variables)
     if not argv or not all(isinstance(word, str) for word in (*argv, *variables, *variables.values())):
         raise InvalidOutcome(f"the {unit.kind} driver returned a command that is empty or contains non-string values")
-    return NativeCommand(argv, variables, answer.cwd, dict(answer.keeps))
+    return NativeCommand(argv, variables, answer.cwd, dict(answer.keeps), answer.state_version)
 
 
 def masked(answer: _Outcome, masker: Masker) -> _Outcome:

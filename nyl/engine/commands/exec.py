@@ -1,6 +1,8 @@
 """`nyl exec`: run a held unit's CLI against its recorded configuration.
 
 One transition records the repair and releases the lease before the tool starts. After that, the hold protects the unit.
+If the tool leaves the unit's state unchanged, a second transition withdraws the repair. In this order, a killed command
+always leaves a repair.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,7 +14,7 @@ from msgspec import Struct
 
 from nyl.core import faults
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -20,19 +22,22 @@ from nyl.engine.prepare.checkouts import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.holds import require_repairable, same_configuration, with_repair
+from nyl.engine.rules.holds import repair_of, require_repairable, same_configuration, with_repair, without_repair
 from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units, operate, take
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts
-from nyl.units.outcomes import Failed
+from nyl.units.outcomes import Failed, NativeCommand
 
 if TYPE_CHECKING:
     from nyl.units.context import UnitContext
 
 OPERATION = "exec"
+
+_ORDINARY_EXIT_CODES = (0, 1, 2)
+"""Any other code suggests a crash, after which a tool may have changed resources without saving its state."""
 
 
 class ExecRequest(Struct, frozen=True):
@@ -53,6 +58,8 @@ class ToolOutcome(Struct, frozen=True):
     result: ToolResult | None = None
     """None for a tool that was not started."""
     cancelled: bool = False
+    is_unchanged: bool = False
+    """Whether the unit's state is known to be the same as before."""
 
 
 class _RepairResult(Struct, frozen=True):
@@ -61,23 +68,29 @@ class _RepairResult(Struct, frozen=True):
     record: Report
     command: tuple[str, ...]
     ended: ToolOutcome
+    is_withdrawn: bool = False
 
 
-class _RepairRecorder(Struct, frozen=True):
-    """Records a repair, unless the unit changed after its checkout was prepared."""
+class _RepairRecorder(Struct):
+    """Records a repair, and withdraws it if the command changed nothing."""
 
     workspace: Workspace
     prepared: DesiredUnit
     command: tuple[str, ...]
     reason: str
     source_commit: str | None
+    recorded: Repair | None = None
+    replaced: Repair | None = None
 
-    def __call__(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+    def record(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+        """Record the repair, unless the unit changed after its checkout was prepared."""
         name = self.prepared.unit.name
         document = require_repairable(snapshot, name, lambda desired: _runs_natively(self.workspace, desired))
         if not same_configuration(self.prepared, document):
             raise _changed_error(snapshot.environment, name)
         repair = Repair(str(actor.identity), actor.at, self.command, self.reason)
+        self.recorded = repair
+        self.replaced = repair_of(snapshot.observed.get(name))
         fields = {"result": "repaired", "command": list(self.command)}
         fields |= {"sourceCommit": self.source_commit} if self.source_commit else {}
         return StateChange(
@@ -86,6 +99,20 @@ class _RepairRecorder(Struct, frozen=True):
                 summary={"units": {name: fields | ({"reason": self.reason} if self.reason else {})}},
             ),
             count="1 repaired",
+        )
+
+    def withdraw(self, snapshot: StateSnapshot, _actor: Actor) -> StateChange:
+        """Withdraw the repair, unless another command has replaced it since."""
+        name = self.prepared.unit.name
+        observed = snapshot.observed.get(name)
+        if observed is None or observed.repair != self.recorded:
+            return StateChange()
+        return StateChange(
+            DraftTransition(
+                observed={name: without_repair(observed, self.replaced)},
+                summary={"units": {name: {"result": "unchanged"}}},
+            ),
+            count="1 unchanged",
         )
 
 
@@ -110,12 +137,13 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     def work(context: "UnitContext") -> _RepairResult:
         command = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
-        record = operate(
-            workspace, operation, _RepairRecorder(workspace, document, command, reason, units.source_commit)
-        )
+        recorder = _RepairRecorder(workspace, document, command, reason, units.source_commit)
+        record = operate(workspace, operation, recorder.record)
         faults.point(f"after the record of a repair of {unit}")
         progress = partial(workspace.progress, operation.environment)
-        outcome = run_unit_tool(recorded, receipt, request.arguments, context, write, progress)
+        outcome = run_unit_tool(recorded, receipt, request.arguments, context, write, progress, compares_state=True)
+        if outcome.is_unchanged and (withdrawal := _withdraw(recorder, operation, context)):
+            return _RepairResult(withdrawal, command, outcome, is_withdrawn=True)
         return _RepairResult(record, command, outcome)
 
     with open_executor(Invocation.unrendered(workspace, operation.author), units) as executor:
@@ -130,10 +158,12 @@ def run_unit_tool(
     context: "UnitContext",
     write: Callable[[str], None],
     progress: Callable[[str], None],
+    *,
+    compares_state: bool = False,
 ) -> ToolOutcome:
-    """Prepare a recorded unit's tool and run it."""
+    """Prepare a recorded unit's tool and run it. With `compares_state`, read the unit's state before and after."""
     from nyl.units.commands.steps import interruption_reason
-    from nyl.units.execution import native
+    from nyl.units.execution import native, state_version
 
     unit, document = recorded.unit, recorded.document
     resolved = unit.resolved(document.unit.environment, document.resolved_spec)
@@ -142,12 +172,30 @@ def run_unit_tool(
     if isinstance(command, Failed):
         return ToolOutcome(command.message, cancelled=context.cancellation.cancelled)
     program = PurePath(command.argv[0]).name
+    before = state_version(command) if compares_state else None
     progress(f"running {program} for {unit.name}")
     result = context.run_native(command, write)
     problem = interruption_reason(program, result, resolved.timeout)
+    is_comparable = before is not None and problem is None and _has_saved_state(command, result)
+    is_unchanged = is_comparable and state_version(command) == before
     if problem is None and result.exit_code != 0:
         problem = f"{program} exited with code {result.exit_code}"
-    return ToolOutcome(problem or "", result, result.cancelled)
+    return ToolOutcome(problem or "", result, result.cancelled, is_unchanged)
+
+
+def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "UnitContext") -> Report | None:
+    """Withdraw a repair, or return None if it stays. The tool has run, so a failure here is only a warning."""
+    try:
+        report = operate(recorder.workspace, operation, recorder.withdraw)
+    except NylError as error:
+        context.warnings.append(_not_withdrawn_warning(operation.environment, recorder.prepared.unit.name, error))
+        return None
+    return report if report.environments[0].written else None
+
+
+def _has_saved_state(command: NativeCommand, result: ToolResult) -> bool:
+    """Return whether the state has all of a tool's changes. A kept file, such as `errored.tfstate`, has others."""
+    return result.exit_code in _ORDINARY_EXIT_CODES and not any(file.exists() for file in command.keeps)
 
 
 def _runs_natively(workspace: Workspace, document: DesiredUnit) -> bool:
@@ -166,12 +214,13 @@ def _report(
         section = EnvironmentReport(environment, diagnostics=(*warnings, problem))
         return Report(ReportKind.OPERATION, (section,), operation=OPERATION)
     (recorded,) = repair.record.environments
-    problems = _problems(request, unit, repair.ended)
+    problems = _problems(request, unit, repair)
     section = replace(recorded, diagnostics=(*recorded.diagnostics, *warnings, *problems))
     details = {
         **repair.record.details,
         "unit": unit,
         "command": list(repair.command),
+        "repaired": not repair.is_withdrawn,
         **_exit_details(repair.ended.result),
     }
     return replace(repair.record, environments=(section,), details=details)
@@ -187,19 +236,36 @@ def _start_error(environment: str, unit: str, failed: Failed) -> Diagnostic:
     )
 
 
-def _problems(request: ExecRequest, unit: str, ended: ToolOutcome) -> tuple[Diagnostic, ...]:
+def _not_withdrawn_warning(environment: str, unit: str, error: NylError) -> Diagnostic:
+    return Diagnostic(
+        Code.APPROVAL_MISSING,
+        f"The command left the state of unit {unit} unchanged, but stays recorded as a repair. "
+        f"{error.diagnostic.message}",
+        f"run `nyl resume -e {environment} --unit {unit}`, which shows how to approve the unit's next execution",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
+
+
+def _problems(request: ExecRequest, unit: str, repair: _RepairResult) -> tuple[Diagnostic, ...]:
+    ended = repair.ended
     if not ended.problem:
         return ()
     environment = request.operation.environment
-    newer = (
-        "" if request.source else ", and add `--source HEAD` if it needs files that are newer than the recorded ones"
-    )
+    fix = "check the command's output"
+    if not request.source:
+        fix += ", and add `--source HEAD` if it needs files that are newer than the recorded ones"
+    if not repair.is_withdrawn:
+        fix += (
+            f"; the repair is recorded, so after `nyl resume -e {environment} --unit {unit}` the unit's next execution "
+            "requires approval"
+        )
     return (
         Diagnostic(
             Code.RUN_CANCELLED if ended.cancelled else Code.EXEC_FAILED,
             f"the command for unit {unit} failed: {ended.problem}",
-            f"check the command's output{newer}; the repair is recorded, so after "
-            f"`nyl resume -e {environment} --unit {unit}` the unit's next execution requires approval",
+            fix,
             environment=environment,
             unit=unit,
         ),

@@ -1,7 +1,8 @@
 """Apply and lift holds, and record the repair of a held unit with `nyl exec`.
 
 A repair is recorded before the tool starts, and the first execution after the hold is lifted requires explicit approval
-of its plan. See "Holds" in the Deletion and holds reference, and the Recovery reference.
+of its plan. A command that turns out to leave the unit's state unchanged is not a repair, so its record is withdrawn.
+See "Holds" in the Deletion and holds reference, and the Recovery reference.
 """
 
 import shlex
@@ -221,6 +222,12 @@ def with_repair(document: DesiredUnit, observed: ObservedUnit | None, repair: Re
     """Record a repair in the observed document, replacing any earlier repair."""
     known = observed or ObservedUnit(document.unit)
     return replace(known, repair=repair)
+
+
+def without_repair(observed: ObservedUnit, earlier: Repair | None) -> ObservedUnit | None:
+    """Withdraw a unit's latest repair, restoring the one that it replaced. Return None if nothing else is recorded."""
+    restored = replace(observed, repair=earlier)
+    return None if restored == ObservedUnit(observed.unit) else restored
 
 
 def _after_hold(document: DesiredUnit) -> LifecycleState:

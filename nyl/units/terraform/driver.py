@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from nyl.core.canonical import canonical_json, finite, no_constant
@@ -45,7 +45,7 @@ from nyl.units.terraform.changes import (
     parsed_declarations,
 )
 from nyl.units.terraform.inputs import unit_inputs, unit_schema
-from nyl.units.terraform.ownership import claim_state, declared_state
+from nyl.units.terraform.ownership import claim_state, declared_state, state_version
 from nyl.units.terraform.plans import (
     SavedPlan,
     StateUse,
@@ -174,7 +174,8 @@ class TerraformDriver:
         """Initialize the module and return a command that uses the unit's state and variables."""
         try:
             workdir = with_workspace(prepared(self.program, unit, context))
-            return replace(workdir.native(arguments), keeps=kept_states(workdir))
+            command = workdir.native(arguments)
+            return replace(command, keeps=kept_states(workdir), state_version=partial(state_version, workdir))
         except TerraformError as error:
             return error.without_effect
 

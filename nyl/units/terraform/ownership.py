@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, unquote
 
+from nyl.core.canonical import digest
 from nyl.project.units import REFERENCE_KEYS
 from nyl.units.claims import ABSENT, ClaimSource, with_serial
 from nyl.units.inputs import DeclaredSource
@@ -169,6 +170,16 @@ def read_state(workdir: "Workdir") -> Mapping[str, Any]:
     except (OSError, ValueError, AttributeError, TypeError) as error:
         raise TerraformError(f"cannot read the lineage of its state: {error}") from error
     return state
+
+
+def state_version(workdir: "Workdir") -> str:
+    """Return a digest of the state's lineage, serial and contents. Raises an exception if the state is unreadable.
+
+    The contents count because a restored file can have the same serial. Unlike `read_state`, this masks no values, so
+    that `nyl exec` can still print them.
+    """
+    state = json.loads(_state_file(workdir).strip() or "{}")
+    return digest([state.get(name) for name in ("lineage", "serial", "resources", "outputs")])
 
 
 def _backend_file_settings(paths: Sequence[str], source: ClaimSource) -> Mapping[str, Any] | None:

@@ -63,7 +63,10 @@ class Preview(TestDriver):
         context.run(["echo", f"preparing {unit.name} of {receipt.uid}"])
         if list(arguments) == ["unprepared"]:
             return Failed(FailureCategory.EXECUTION, True, "the tool could not be prepared")
-        return NativeCommand(arguments, {"NYL_TEST_VALUES": json.dumps(unit.spec.get("values", {}))})
+        variables = {"NYL_TEST_VALUES": json.dumps(unit.spec.get("values", {}))}
+        state = Path("../state").absolute()
+        keeps = {state.with_name("unsaved"): context.temporary / "kept"}
+        return NativeCommand(arguments, variables, keeps=keeps, state_version=state.read_text)
 
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
         change = _change(unit)

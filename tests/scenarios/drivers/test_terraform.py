@@ -143,7 +143,7 @@ def test_a_state_is_repaired_with_the_tool_and_the_change_that_results_is_review
     tool("state", "rm", "module.box.terraform_data.box")
     assert tool("state", "list") == ""
     repair = world.stored("observed/units/db.yaml")["repair"]
-    assert repair["command"] == ["state", "list"]
+    assert repair["command"] == ["state", "rm", "module.box.terraform_data.box"]
     assert world.reconcile(exits=2).verdicts() == {"db": "held"}
 
     world.nyl("resume", "-e", "dev", "--unit", "db")
@@ -216,6 +216,21 @@ def test_exec_imports_a_resource_that_only_a_newer_commit_declares(world: World)
     assert "--source HEAD" in world.nyl(*command, *arguments, exits=3).stderr
     world.nyl(*command, "--source", "HEAD", *arguments)
     assert "existing" in stacks.resource_ids(world)
+
+
+def test_an_exec_that_leaves_the_state_unchanged_is_not_a_repair(world: World) -> None:
+    tools.tofu()
+    stacks.stack(stacks.module(stacks.environments(world), "a"), "db").initialise().reconcile()
+    before = world.stored("observed/units/db.yaml")
+    world.nyl("hold", "-e", "dev", "--unit", "db")
+    command = ("exec", "-e", "dev", "--unit", "db", "--")
+
+    assert world.nyl(*command, "state", "list").stdout == "terraform_data.a[0]\n"
+    assert "requires approval" not in world.nyl(*command, "state", "rm", "terraform_data.typo", exits=3).stderr
+
+    assert world.stored("observed/units/db.yaml") == before
+    world.nyl("resume", "-e", "dev", "--unit", "db")
+    assert world.reconcile().verdicts() == {"db": "current"}
 
 
 def test_consumers_follow_the_outputs_of_a_manual_apply(world: World) -> None:

@@ -117,6 +117,38 @@ def test_after_a_repair_the_unit_executes_with_an_approval_of_the_change_by_its_
     assert held.reconcile().verdicts() == {"net": "current", "app": "current"}
 
 
+@pytest.mark.parametrize(
+    ("script", "exits", "stays"),
+    [
+        ("exit 1", 3, False),
+        ("echo 2 > $0/state", 0, True),
+        ("rm $0/state", 0, True),
+        ("touch $0/unsaved; exit 1", 3, True),
+        ("exit 11", 3, True),
+        ("mkdir -p $0/origin.git/hooks; ln -s /bin/false $0/origin.git/hooks/pre-receive", 0, True),
+        ("kill -KILL $$", 3, True),
+    ],
+)
+def test_a_repair_is_withdrawn_only_if_the_state_is_known_to_be_unchanged(
+    held: World, script: str, exits: int, stays: bool
+) -> None:
+    (held.tmp / "state").write_text("1")
+    tool(held, "sh", "-c", script, str(held.tmp), exits=exits)
+    assert (repair(held) is not None) is stays
+
+
+def test_a_command_that_changes_nothing_keeps_a_repair_that_was_recorded_meanwhile(held: World) -> None:
+    (held.tmp / "state").write_text("1")
+    gate = Gate(held).close()
+    script = f"touch {held.tmp}/began; {gate.script}"
+    process = held.start("exec", "-e", "dev", "--unit", "net", "--", "sh", "-c", script)
+    wait_until((held.tmp / "began").exists)
+    tool(held, "sh", "-c", "exit 11", exits=3)
+    gate.open()
+    process.communicate(timeout=30)
+    assert (process.returncode, repair(held)["command"]) == (0, ["sh", "-c", "exit 11"])
+
+
 def digest(world: World) -> str:
     """What approves the change that `nyl plan` shows of `net`."""
     return f"net={world.plan(exits=2).unit('net')['changeDigest']}"
