@@ -41,6 +41,7 @@ def test_service_is_rolled_back_past_a_migration(tmp_path: Path) -> None:
     assert result.stderr.count("Migrated prod") == 2
     assert result.stderr.count("Smoke test: pass") == 2
     assert "NYL-PROMOTE-RERUN" in result.stdout + result.stderr
+    assert "fix: run `nyl reconcile -e prod` to roll back" in result.stdout + result.stderr
     assert "The rollback runs these scripts again in prod: deploy." in result.stdout + result.stderr
     assert result.stdout.splitlines()[-2:] == ["r2 (head)", "prod-key"]
 

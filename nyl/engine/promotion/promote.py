@@ -317,10 +317,7 @@ def _rerun_warnings(
     if not scripts:
         return ()
     message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
-    fix = (
-        f"to skip one, such as a migration, run `nyl hold -e {name} --unit <name> --reason <text>` first; "
-        "`forwardOnly: true` skips it in future rollbacks"
-    )
+    fix = f"run `nyl reconcile -e {name}` to roll back"
     return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
 
 
