@@ -346,8 +346,9 @@ def open_session(
 
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
+    own_run = grant.position.run.run if grant.replaced is None else None
     return replace(
-        access.state(tips),
+        access.state(tips, own_run),
         lease=grant.position.lease,
         lease_commit=grant.position.lease_commit,
         runs=grant.runs,

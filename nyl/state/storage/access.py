@@ -313,14 +313,17 @@ class StateAccess(Struct, frozen=True):
         holds = self.coordination.unrecorded_holds(tips.of_runs(RunRefKind.SIGNALS), lease, alive)
         return replace(read, lease=lease, lease_commit=tips.lease, runs=runs, dead_holds=merge_holds(holds))
 
-    def state(self, tips: RefTips) -> StateSnapshot:
-        """Return the fetched state and evidence, without lease and runs. Raises the errors of `snapshot`."""
+    def state(self, tips: RefTips, own_run: str | None = None) -> StateSnapshot:
+        """Return the fetched state and evidence, without lease and runs. Raises the errors of `snapshot`.
+
+        `own_run` is the caller's run if it found the lease free. Its refs are no sign of an earlier state.
+        """
         where = " and ".join(self.refs.state) + (f", directory {self.paths.path}" if self.paths.path else "")
         where = f"on {where} of {self.remote.description}"
         try:
             read = self.snapshot_at(*self.state_commits(tips), where)
         except NylError as error:
-            if error.diagnostic.code is Code.STATE_MISSING and self._is_new(tips):
+            if error.diagnostic.code is Code.STATE_MISSING and self._is_new(tips, own_run):
                 raise NotInitialized(self.refs.environment, where) from None
             raise
         self._check_desired(read)
@@ -328,9 +331,11 @@ class StateAccess(Struct, frozen=True):
         kept = self.coordination.evidence(tips)
         return replace(read, evidence=Evidence(lambda run: with_stored_names({run: kept[run]}, read)[run], kept))
 
-    def _is_new(self, tips: RefTips) -> bool:
+    def _is_new(self, tips: RefTips, own_run: str | None) -> bool:
         """Check that no lease, run or commit on a shared ref shows that the environment once had a state."""
-        if self.is_local or tips.lease or any(map(tips.of_runs, RunRefKind)):
+        has_other_lease = tips.lease is not None and own_run is None
+        has_other_runs = any(run != own_run for kind in RunRefKind for run in tips.of_runs(kind))
+        if self.is_local or has_other_lease or has_other_runs:
             return False
         if not tips.state:
             return True

@@ -145,3 +145,9 @@ def test_unit_that_cannot_be_stored_does_not_start(world: World) -> None:
     assert "NYL-STATE-TOO-LARGE" in world.reconcile(exits=1).codes
     assert world.ran() == ["list"]
     assert world.report("status", "-e", "dev", cwd=world.clone("new"), exits=1).unit("list")["state"] == "current"
+
+
+def test_the_first_reconcile_of_a_new_environment_suggests_state_init_first(world: World) -> None:
+    world.pair().commit()
+    (missing,) = world.reconcile(exits=1).diagnostics
+    assert missing["fix"].startswith("run `nyl state init -e dev`")
