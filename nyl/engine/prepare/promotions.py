@@ -6,7 +6,7 @@ from typing import Any, Self
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.engine.model.references import PromotionReference, substitute
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
@@ -126,6 +126,23 @@ def unapplied_records(prepared: PreparedEnvironment, snapshot: StateSnapshot) ->
     stored, newest = snapshot.environment_record, applied_sequence(prepared, snapshot) or 0
     applied = (stored.applied_promotion_sequence if stored else None) or 0
     return [record for record in snapshot.promotions.values() if applied < record.sequence <= newest]
+
+
+def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environment) -> tuple[Diagnostic, ...]:
+    """Explain why a promoted environment's plan lacks the edits to its values. `declared` is the working tree's."""
+    record = prepared.source.promotion
+    if record is None or declared.values == prepared.environment.values:
+        return ()
+    name = prepared.name
+    message = (
+        f"The values of {name} in your checkout differ from those at the promoted commit "
+        f"{prepared.source.commit[:12]}. Edits reach {name} only through promotion."
+    )
+    fix = (
+        f"commit the edit, deploy it to the source environment, then run `nyl promote {record.path}`; to preview the "
+        f"commit, run `nyl plan -e {name} --source HEAD`"
+    )
+    return (Diagnostic(Code.PROMOTION_NEEDED, message, fix, Severity.WARNING, name),)
 
 
 def restores_promoted_commit(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
