@@ -34,7 +34,7 @@ from nyl.engine.model.stops import Awaited, Cause
 from nyl.engine.prepare.checkouts import RecordedUnits
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
-from nyl.engine.prepare.promotions import unapplied_records
+from nyl.engine.prepare.promotions import unapplied_records, unpromoted_values_notice
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
@@ -172,6 +172,7 @@ class _Planner(Struct):
         units = tuple(replace(row, moved_from=survey.ledger.moved_from(row.unit)) for row in units)
         diagnostics = (
             *prepared.notices,
+            *unpromoted_values_notice(prepared, self.invocation.workspace.worktree.environments[name]),
             *survey.warnings,
             *_stop_warnings(survey, units),
             *self._leaving_diagnostics(name, survey, only),

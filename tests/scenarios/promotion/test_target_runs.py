@@ -179,3 +179,12 @@ def test_source_and_target_can_each_have_their_own_state_repository(world: World
     promote(world, cwd=world.clone("promoter", "--depth=1"))
     world.reconcile(*STAGING, cwd=world.clone("runner", "--depth=1"))
     assert (world.ran(), world.state_refs()) == (["build", "deploy"], {})
+
+
+def test_a_plan_explains_that_edited_values_arrive_through_promotion(pending: World) -> None:
+    assert "NYL-PROMOTION-NEEDED" not in pending.plan(*STAGING).codes
+    file = pending.project / "environments/staging.yaml"
+    file.write_text(file.read_text().replace("spec:\n", "spec:\n  values: {size: large}\n"))
+    pending.commit()
+    assert "NYL-PROMOTION-NEEDED" in pending.plan(*STAGING).codes
+    assert "NYL-PROMOTION-NEEDED" not in pending.plan(*STAGING, "--source", "HEAD").codes
