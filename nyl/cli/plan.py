@@ -8,6 +8,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import (
+    SectionedCommand,
     concurrency_option,
     local_option,
     output_option,
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
     from nyl.engine.prepare.workspace import Workspace
 
 
-@click.command("plan", epilog=examples("nyl plan -e dev", "nyl plan -e dev --worktree --explain database"))
+@click.command(
+    "plan", cls=SectionedCommand, epilog=examples("nyl plan -e dev", "nyl plan -e dev --worktree --explain database")
+)
 @selection_options(required=True)
 @units_option
 @source_options
@@ -47,7 +50,7 @@ if TYPE_CHECKING:
     "--preview", is_flag=True, help="Also plan units that wait for a producer, and environments without state."
 )
 @click.option("--reapply", is_flag=True, help="Plan the units of --unit even if they are current.")
-@click.option("--fail-on-leaving", is_flag=True, help="Exit 1 when units leave the ownership set.")
+@click.option("--fail-on-leaving", is_flag=True, help="Exit 1 if a unit was removed, disabled or deselected.")
 @click.option("--detailed-exitcode", is_flag=True, help="Also exit 2 when units would execute.")
 @click.option("--teardown", is_flag=True, help="Show what `nyl teardown` would do; needs --unit or --all.")
 @click.option("--all", "everything", is_flag=True, help="Select all units for --teardown.")

@@ -8,6 +8,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import (
+    SectionedCommand,
     author_option,
     concurrency_option,
     reason_option,
@@ -28,7 +29,11 @@ if TYPE_CHECKING:
     from nyl.git.config import Identity
 
 
-@click.command("reconcile", epilog=examples("nyl reconcile -e dev", "nyl reconcile -e prod --approve database"))
+@click.command(
+    "reconcile",
+    cls=SectionedCommand,
+    epilog=examples("nyl reconcile -e dev", "nyl reconcile -e prod --approve database"),
+)
 @selection_options(required=True)
 @units_option
 @source_options

@@ -8,6 +8,7 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import (
+    SectionedCommand,
     allow_dependents_option,
     allow_incomplete_option,
     author_option,
@@ -29,14 +30,16 @@ if TYPE_CHECKING:
     from nyl.git.config import Identity
 
 
-@click.command("teardown", epilog=examples("nyl teardown -e dev --unit cache --hold", "nyl teardown -e preview --all"))
+@click.command(
+    "teardown",
+    cls=SectionedCommand,
+    epilog=examples("nyl teardown -e dev --unit cache --hold", "nyl teardown -e preview --all"),
+)
 @environment_option
 @click.option(
     "--unit", "units", multiple=True, type=text_value, metavar="UNIT", help="A unit to tear down; repeatable."
 )
-@click.option(
-    "--all", "everything", is_flag=True, help="Tear down all units, and hold those still in the ownership set."
-)
+@click.option("--all", "everything", is_flag=True, help="Tear down all units, and hold those that are still declared.")
 @click.option("--hold", is_flag=True, help="Hold the units, so that no run creates them again.")
 @single_option("--source", metavar="REVISION", help="Use this source revision instead of each unit's recorded commit.")
 @click.option(

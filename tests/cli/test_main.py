@@ -240,3 +240,11 @@ def test_a_bug_is_reported_with_a_file_that_holds_the_traceback(tmp_path: Path) 
     assert "Traceback" not in ended.stderr
     assert "Traceback (most recent call last)" in saved.read_text()
     assert saved.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("command", ["plan", "reconcile", "teardown"])
+def test_help_lists_common_options_first_and_avoids_internal_terms(command: str, tmp_path: Path) -> None:
+    text = warm(command, "--help", cwd=tmp_path).stdout
+    assert text.index("--unit UNIT") < text.index("--output") < text.index("Run options:") < text.index("--concurrency")
+    assert "ownership" not in text
+    assert "tombstone" not in text

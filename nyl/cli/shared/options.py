@@ -19,6 +19,15 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 _LOCAL = "nyl.local"
 _Result = TypeVar("_Result")
 _OPTIONS = "-e ENV, -l KEY=VALUE or -g GROUP"
+_COMMON = "Options"
+_HELP_SECTIONS = {
+    "Selection and source options": "--selector --group --source --base",
+    "Teardown options": "--allow-teardown-of --allow-dependents --allow-incomplete --leaving --confirm-removed",
+    "Approval options": "--approve-all --approved-by --approval-source --plan --shown",
+    "Run options": "--concurrency --fail-fast --reapply --reason --author --wait-lease --local",
+    "Exit code options": "--fail-on-leaving --detailed-exitcode",
+    "Output options": "--report --progress --quiet-unit-output --unit-log-dir",
+}
 
 
 def text_value(text: str) -> str:
@@ -103,6 +112,22 @@ class SingleOption(click.Option):
                 raise click.BadParameter(f"expected one value, but got {values}.", ctx, self)
             opts = {**opts, self.name or "": given[-1]}
         return super().handle_parse_result(ctx, opts, args)
+
+
+class SectionedCommand(click.Command):
+    """A command whose help lists the common options first, and the others in `_HELP_SECTIONS`."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the options by section."""
+        titles = {flag: title for title, flags in _HELP_SECTIONS.items() for flag in flags.split()}
+        sections: dict[str, list[tuple[str, str]]] = {title: [] for title in (_COMMON, *_HELP_SECTIONS)}
+        for parameter in self.get_params(ctx):
+            if record := parameter.get_help_record(ctx):
+                sections[titles.get(parameter.opts[-1], _COMMON)].append(record)
+        for title, records in sections.items():
+            if records:
+                with formatter.section(title):
+                    formatter.write_dl(records)
 
 
 single_option = partial(click.option, cls=SingleOption)
@@ -200,7 +225,7 @@ unit_log_dir_option = single_option(
     help="Append each unit's output to DIR/<environment>/<unit>.log.",
 )
 allow_dependents_option = click.option(
-    "--allow-dependents", is_flag=True, help="Tear down a unit even if tombstones or other environments depend on it."
+    "--allow-dependents", is_flag=True, help="Tear down a unit even if other units still depend on it."
 )
 allow_incomplete_option = click.option(
     "--allow-incomplete", is_flag=True, help="Allow a teardown that may leave resources behind."

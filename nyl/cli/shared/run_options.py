@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 _Result = TypeVar("_Result")
 _LIFECYCLE = (
-    click.option("--allow-teardown", is_flag=True, help="Tear down the units that left the ownership set."),
+    click.option(
+        "--allow-teardown", is_flag=True, help="Tear down the units that were removed, disabled or deselected."
+    ),
     click.option(
         "--allow-teardown-of",
         multiple=True,
@@ -33,7 +35,7 @@ _LIFECYCLE = (
     ),
     allow_dependents_option,
     allow_incomplete_option,
-    click.option("--leaving", is_flag=True, help="Act only on the units outside the ownership set."),
+    click.option("--leaving", is_flag=True, help="Act only on the units that were removed, disabled or deselected."),
 )
 _APPROVALS = (
     click.option(
