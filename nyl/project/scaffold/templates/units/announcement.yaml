@@ -8,3 +8,4 @@ spec:
     text: {fromUnit: {unit: greeting, output: text}}
   # $NYL_INPUTS is the path to a JSON file with the resolved values.
   command: [sh, -c, 'cat "$NYL_INPUTS"']
+  idempotent: true

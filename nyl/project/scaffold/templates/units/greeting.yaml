@@ -5,5 +5,7 @@ metadata:
 spec:
   # The command writes its outputs as a JSON object to the file at $NYL_OUTPUTS.
   command: [sh, -c, 'printf "{\"text\": \"%s\"}" "$0" > "$NYL_OUTPUTS"', 'Hello, {{ values.audience }}!']
+  # Running the command twice is harmless, so the next reconcile retries it after a failure.
+  idempotent: true
   outputs:
     text: {type: string}
