@@ -11,7 +11,7 @@ from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
 from nyl.engine.model.events import Event
-from nyl.engine.model.references import dependency_order
+from nyl.engine.model.references import Dependent, dependency_order
 from nyl.engine.prepare.checkouts import RecordedUnit, SlotLayout, UnitCheckouts
 from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.sources import Source
@@ -307,7 +307,7 @@ class Estate:
         self.events: list[Event] = []
         self.ran: list[str] = []
         self.orders: dict[str, TeardownOrder] = {}
-        self.users: dict[str, tuple[str, ...]] = {}
+        self.users: dict[str, tuple[Dependent, ...]] = {}
         self.missing: dict[str, NylError] = {}
         self.desk = Desk()
         self.declare(*units)

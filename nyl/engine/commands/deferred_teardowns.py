@@ -67,7 +67,7 @@ def _consumers_first(states: States, deferred: Mapping[str, EnvironmentReport]) 
     consumers = {}
     for name, section in deferred.items():
         dependents = _dependents(states, name)
-        consumers[name] = {user.partition("/")[0] for unit in _pending(section) for user in dependents(unit)}
+        consumers[name] = {user.environment for unit in _pending(section) for user in dependents(unit)}
     return teardown_order(
         {name: frozenset(producer for producer in deferred if name in consumers[producer]) for name in deferred}
     )

@@ -275,6 +275,21 @@ def dependency_order(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
     return tuple(name for level in _dependency_levels(dependencies) for name in level)
 
 
+class Dependent(Struct, frozen=True):
+    """A unit that may use a leaving unit, or an environment that may have such units."""
+
+    unit: str | None
+    """None if the environment's state could not be read."""
+    environment: str | None = None
+    """None for the leaving unit's own environment."""
+    read_error: str = ""
+
+    def __str__(self) -> str:
+        if self.unit is None:
+            return f"possibly {self.environment}, whose state could not be read: {self.read_error}"
+        return f"{self.environment}/{self.unit}" if self.environment else self.unit
+
+
 def dependents_of(dependencies: Mapping[str, Set[str]]) -> dict[str, set[str]]:
     """Map each name to its direct dependents."""
     inverse: dict[str, set[str]] = {name: set() for name in dependencies}

@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from nyl.core.sentences import Clauses, Phrase, Sentence, command
 from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.approvals import (
@@ -103,6 +104,8 @@ class TeardownDecision(Struct, frozen=True):
     others: tuple[str, ...] = ()
     approval: Consent | None = None
     limit: Permission | None = None
+    dependents: tuple[Dependent, ...] = ()
+    """For HAS_DEPENDENTS, the values that `others` describes."""
     cause: Cause | None = None
     """Set if the status has several causes."""
     grant: Grant | None = None
@@ -236,7 +239,9 @@ def teardown_trigger(reason: DeletionReason) -> Phrase:
     return Phrase(f"teardown ({reason})", _TRIGGERS[reason])
 
 
-def block_for_dependents(decision: TeardownDecision, document: DesiredUnit, users: Sequence[str]) -> TeardownDecision:
+def block_for_dependents(
+    decision: TeardownDecision, document: DesiredUnit, users: Sequence[Dependent]
+) -> TeardownDecision:
     """Block a teardown that has not started if the remaining units in `users` depend on it."""
     if decision.status not in READY_OR_UNAPPROVED or is_in_progress(document) or not users:
         return decision
@@ -352,11 +357,14 @@ def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
 def _spared(facts: TeardownFacts) -> TeardownDecision | None:
     if not facts.spared_for or is_in_progress(facts.document):
         return None
-    return _used_by(facts.spared_for)
+    return _used_by([Dependent(name) for name in facts.spared_for])
 
 
-def _used_by(users: Sequence[str]) -> TeardownDecision:
-    return TeardownDecision(TeardownStatus.HAS_DEPENDENTS, f"used by {', '.join(users)}", tuple(users))
+def _used_by(users: Sequence[Dependent]) -> TeardownDecision:
+    names = tuple(map(str, users))
+    return TeardownDecision(
+        TeardownStatus.HAS_DEPENDENTS, f"used by {', '.join(names)}", names, dependents=tuple(users)
+    )
 
 
 def _behind(facts: TeardownFacts) -> TeardownDecision | None:

@@ -10,7 +10,7 @@ from functools import cached_property
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.model.references import cycle_of, dependents_of
+from nyl.engine.model.references import Dependent, cycle_of, dependents_of
 from nyl.engine.prepare.states import ReadState, States
 from nyl.engine.rules.attempts import producers_of
 from nyl.engine.rules.declarations import policy_of
@@ -22,8 +22,6 @@ from nyl.state.model.snapshot import StateSnapshot, environment_names, former_na
 
 Needs = Mapping[str, frozenset[str]]
 """Unit -> the units of its environment that it depends on."""
-
-_UNREADABLE = "possibly "
 
 
 class LeavingGraph:
@@ -64,34 +62,35 @@ class ForeignDependents(Struct, dict=True):
     is_preview: bool = False
     """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
 
-    def __call__(self, unit: str) -> tuple[str, ...]:
-        """Return the unit's dependents as `environment/unit`.
+    def __call__(self, unit: str) -> tuple[Dependent, ...]:
+        """Return the unit's dependents in other environments.
 
         An environment with unreadable state counts as a possible dependent; an uninitialized one does not.
         """
-        found: list[str] = []
+        found: list[Dependent] = []
         others = dict(self._read)
         own = others.pop(self.environment, None)
         producer = own[1] if isinstance(own, tuple) else None
         for name, state in others.items():
             if isinstance(state, NylError):
                 reason = state.diagnostic.message.rstrip(".")
-                found.append(f"{_UNREADABLE}{name}, whose state could not be read: {reason}")
+                found.append(Dependent(None, name, reason))
             else:
-                found += [f"{name}/{user}" for user in _references_to(state[1], self.environment, unit, producer)]
+                found += [Dependent(user, name) for user in _references_to(state[1], self.environment, unit, producer)]
         return tuple(found)
 
-    def remains(self, user: str) -> bool:
+    def remains(self, user: Dependent) -> bool:
         """Return whether a dependent in another environment is still selected there, or is retained."""
-        environment, _, name = user.partition("/")
-        state = self._read.get(environment)
+        if user.environment is None or user.unit is None:
+            return False
+        state = self._read.get(user.environment)
         if not isinstance(state, tuple):
             return False
-        document = state[1].desired.get(name)
+        document = state[1].desired.get(user.unit)
         if document is not None and policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
             return True
-        selected = self.states.workspace.worktree.selected(self.environments[environment])
-        return any(each.name == name for each in selected)
+        selected = self.states.workspace.worktree.selected(self.environments[user.environment])
+        return any(each.name == user.unit for each in selected)
 
     def producers(self, document: DesiredUnit, observed: ObservedUnit | None) -> tuple[str, ...]:
         """Return a unit's producers in other environments, except those that are gone or declare Retain."""
@@ -177,21 +176,21 @@ def spared_units(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[st
     return spared
 
 
-def are_local(users: Iterable[str]) -> bool:
+def are_local(users: Iterable[Dependent]) -> bool:
     """Return whether all dependents of a unit are in its own environment."""
-    return not any("/" in user or user.startswith(_UNREADABLE) for user in users)
+    return all(user.environment is None for user in users)
 
 
-def dependents_fix(environment: str, unit: str, users: Sequence[str]) -> str:
+def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
     """Return the fix for a teardown that tombstones or other environments block."""
     if are_local(users):
         return (
             f"if {users[0]} no longer needs {unit}, forget it first with `nyl state forget -e {environment} --unit "
             f"{users[0]}`; or pass --allow-dependents to tear {unit} down anyway"
         )
-    if any(user.startswith(_UNREADABLE) for user in users):
+    if any(user.unit is None for user in users):
         return "restore access to the state that could not be read, then run this command again"
-    options = " ".join(sorted({f"-e {user.partition('/')[0]}" for user in users if "/" in user}))
+    options = " ".join(sorted({f"-e {user.environment}" for user in users if user.environment}))
     return (
         f"deploy its consumers without {environment}/{unit} first: remove any references to it, and let "
         f"`nyl reconcile {options}` succeed (add --allow-teardown for removed units); then run this command again"

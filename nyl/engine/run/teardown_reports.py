@@ -369,7 +369,7 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
         return ""
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
     resumes = is_in_progress(document) and repair_of(observed) is None
-    overrides = used and are_local(decision.others)
+    overrides = used and are_local(decision.dependents)
     allow = [] if is_permitted(document) else ["--allow-teardown"]
     approve = [approve_option(document.unit.name, policy)] if policy and not resumes else []
     overriding = ["--allow-dependents"] if overrides else []

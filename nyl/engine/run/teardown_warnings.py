@@ -6,6 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import Leaving, LeavingEffect
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.ancestry import tip_warning
@@ -189,7 +190,7 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
             message, fix = _waiting(environment, unit, document, decision)
         case Cause.IN_USE:
             message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
-            fix = _consumers_fix(deletions, unit, decision.others)
+            fix = _consumers_fix(deletions, unit, decision.dependents)
         case Cause.INCOMPLETE_TEARDOWN:
             message, fix = _unready(environment, unit, document)
         case _:
@@ -265,13 +266,13 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> It
         )
 
 
-def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[str]) -> str:
+def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent]) -> str:
     """Return the fix for a teardown that remaining units stop."""
     environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
     fix = dependents_fix(environment, unit, users)
     if unit in deletions.record.overridable:
         return Sentence(fix, ", or pass --allow-dependents to tear it down anyway")
-    for user in users if are_local(users) else ():
+    for user in map(str, users) if are_local(users) else ():
         if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
             return Sentence(
                 f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; to tear it down "

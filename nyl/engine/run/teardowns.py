@@ -7,6 +7,7 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.checkouts import RecordedUnit
 from nyl.engine.prepare.states import States
@@ -92,7 +93,7 @@ class LifecycleWork(Struct):
     permissions: Permissions
     owned: Mapping[str, Kind]
     kinds: RecordedKinds
-    foreign: Callable[[str], tuple[str, ...]]
+    foreign: Callable[[str], tuple[Dependent, ...]]
     """Returns a unit's dependents in other environments."""
     deletes: bool = True
     read: "ReadRecorded | None" = None
@@ -446,12 +447,12 @@ class Teardowns(Struct):
             # Its declared consumers wait for the new incarnation, so waiting for them would deadlock.
             consumers = [each for each in consumers if is_tombstone(each) or each.unit.name in self._protects]
         foreign = self.work.foreign(name)
-        users = (*(consumer.unit.name for consumer in consumers), *foreign)
+        users = (*(Dependent(consumer.unit.name) for consumer in consumers), *foreign)
         if not users:
             return True
         if self.work.permissions.allow_dependents:
             if self.record.decisions[name].status is TeardownStatus.READY:
-                self.record.allowed[name] = users
+                self.record.allowed[name] = tuple(map(str, users))
             return True
         if self.work.others and any(map(self.work.others.remains, foreign)):
             self.record.overridable.add(name)

@@ -3,6 +3,7 @@
 import pytest
 
 from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import Ceiling, Consent, Permission
@@ -205,16 +206,16 @@ def test_a_teardown_starts_with_an_approval_of_its_incarnation(
 @pytest.mark.parametrize(
     ("decision", "deletion", "users", "status"),
     [
-        (TeardownStatus.READY, OMISSION, ("worker",), TeardownStatus.HAS_DEPENDENTS),
-        (TeardownStatus.READY, REQUESTED, ("prod/shop",), TeardownStatus.HAS_DEPENDENTS),
+        (TeardownStatus.READY, OMISSION, (Dependent("worker"),), TeardownStatus.HAS_DEPENDENTS),
+        (TeardownStatus.READY, REQUESTED, (Dependent("shop", "prod"),), TeardownStatus.HAS_DEPENDENTS),
         (TeardownStatus.READY, OMISSION, (), TeardownStatus.READY),
-        (TeardownStatus.READY, STARTED, ("worker",), TeardownStatus.READY),
-        (TeardownStatus.UNAPPROVED, OMISSION, ("worker",), TeardownStatus.HAS_DEPENDENTS),
-        (TeardownStatus.BEHIND, OMISSION, ("worker",), TeardownStatus.BEHIND),
+        (TeardownStatus.READY, STARTED, (Dependent("worker"),), TeardownStatus.READY),
+        (TeardownStatus.UNAPPROVED, OMISSION, (Dependent("worker"),), TeardownStatus.HAS_DEPENDENTS),
+        (TeardownStatus.BEHIND, OMISSION, (Dependent("worker"),), TeardownStatus.BEHIND),
     ],
 )
 def test_a_remaining_consumer_blocks_a_teardown(
-    decision: TeardownStatus, deletion: Deletion, users: tuple[str, ...], status: TeardownStatus
+    decision: TeardownStatus, deletion: Deletion, users: tuple[Dependent, ...], status: TeardownStatus
 ) -> None:
     document = desired("cache", deletion=deletion)
     assert block_for_dependents(TeardownDecision(decision), document, users).status is status

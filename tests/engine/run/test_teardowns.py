@@ -9,6 +9,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect, Result
 from nyl.engine.rules.lifecycle import mark_in_progress
 from nyl.engine.rules.permissions import Consent
@@ -287,7 +288,7 @@ def test_a_producer_is_kept_only_once_its_deleting_consumers_are_deleted() -> No
 
 def test_a_consumer_in_another_environment_is_overridden_only_on_request() -> None:
     estate = left(removable("a"))
-    estate.users["a"] = ("prod/shop",)
+    estate.users["a"] = (Dependent("shop", "prod"),)
     rejected = estate.run(permissions=ALLOWED)
     assert (results(rejected), estate.ran) == ({"a": "pending-teardown"}, [])
     assert results(estate.run(permissions=replace(ALLOWED, allow_dependents=True))) == {"a": "removed"}
