@@ -44,6 +44,8 @@ class Diagnostic:
     environment: str | None = None
     unit: str | None = None
     location: Location | None = None
+    related: str | None = None
+    """Another unit that causes the problem, as `environment/unit`. Reports do not include it."""
 
     @property
     def subject(self) -> str | None:

@@ -1,5 +1,6 @@
 """Decide whether a unit may use the resources that it claims."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -8,9 +9,12 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
-from nyl.state.model.documents import Claims
+from nyl.state.model.documents import Claims, ObservedUnit
 from nyl.units.claims import ABSENT, split_serial
+from nyl.units.outcomes import FailureCategory
 
+_EARLIER_REFUSAL = re.compile(r", but unit (\S+) owns it")
+"""Releases up to 0.2.0 stored a refused claim's owner only in this sentence."""
 _SEPARATE = (
     "give each unit its own resource, for example with `{{ environment.metadata.name }}` in a backend key, or set the "
     "endpoint in `spec.backend` if they already use different servers"
@@ -38,7 +42,12 @@ class Claimant(Struct, frozen=True):
     """Equal for declarations whose drivers name resources in the same way, such as Terraform and OpenTofu."""
 
     def __str__(self) -> str:
-        return f"{self.environment}/{self.name}" + (f" ({self.location})" if self.location else "")
+        return self.address + (f" ({self.location})" if self.location else "")
+
+    @property
+    def address(self) -> str:
+        """The unit as `environment/unit`."""
+        return f"{self.environment}/{self.name}"
 
     @property
     def declaration(self) -> tuple[str, str, str]:
@@ -124,7 +133,9 @@ def execution_error(unit: Claimant, wanted: Claims, owners: Iterable[Claimant]) 
     owner, resource = conflict
     message = f"Unit {unit} claims {resource}, but unit {owner} owns it."
     # Forgetting a unit comes last, because it is wrong for units that were meant to be separate.
-    return _error(unit, message, f"{_rename(owner, unit)}if the units are separate, {_SEPARATE}; {_hand_over(owner)}")
+    error = _error(unit, message, f"{_rename(owner, unit)}if the units are separate, {_SEPARATE}; {_hand_over(owner)}")
+    error.diagnostic = replace(error.diagnostic, related=owner.address)
+    return error
 
 
 def adoption_error(unit: Claimant, found: Claims, declared: Iterable[Claimant]) -> NylError | None:
@@ -237,9 +248,15 @@ def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylEr
     return _error(unit, f"{message} {cause.diagnostic.message}", fix)
 
 
-def is_owned_by(message: str, address: str) -> bool:
-    """Return whether a message, which a stored failure may repeat, refuses a claim that `address` owns."""
-    return f"but unit {address} " in message and " owns it" in message
+def recorded_owner(observed: ObservedUnit | None) -> str | None:
+    """Return the owner of the resource that a unit's last execution was refused, as `environment/unit`."""
+    condition = observed.condition if observed else None
+    if condition is None or condition.category != FailureCategory.OWNERSHIP:
+        return None
+    if condition.owner is not None:
+        return condition.owner
+    match = _EARLIER_REFUSAL.search(condition.reason)
+    return match[1] if match else None
 
 
 def established(claims: Claims | None) -> dict[str, str | None]:

@@ -53,6 +53,12 @@ class Request(Struct, frozen=True):
             return self.unit.claims or {}
         return {**self.wanted, **rules.established(self.unit.claims)}
 
+    def with_owner(self, observed: ObservedUnit) -> ObservedUnit:
+        """Add the resource's owner to the condition of a unit whose claim was refused."""
+        if self.error is None or observed.condition is None:
+            return observed
+        return replace(observed, condition=replace(observed.condition, owner=self.error.diagnostic.related))
+
 
 class ClaimGuard:
     """Reads state only if a unit with claims may start. Safe to use from the threads that run units."""

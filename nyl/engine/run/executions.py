@@ -135,11 +135,13 @@ class Executions(Struct, frozen=True):
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
         name, result = ended.unit, self._result(ended)
+        request = self.claims.requests.get(name) if self.claims else None
+        if request is not None:
+            result = replace(result, observed=request.with_owner(result.observed))
         if isinstance(ended.outcome, Failed) and not ended.outcome.started:
             observed = self.ledger.observed_of(name)
             self.ledger.desired[name] = without_start(ended.started.document, self._previous[name], observed)
             return result
-        request = self.claims.requests.get(name) if self.claims else None
         if request and (request.confirmed or isinstance(ended.outcome, Succeeded)):
             return replace(result, observed=replace(result.observed, claims=request.wanted))
         return result

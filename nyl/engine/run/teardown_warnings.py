@@ -11,7 +11,7 @@ from nyl.engine.model.results import Leaving, LeavingEffect
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.attempts import attempts_of, is_unproven
-from nyl.engine.rules.claims import is_owned_by
+from nyl.engine.rules.claims import recorded_owner
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted
 from nyl.engine.rules.next_steps import DIGEST, teardown_step
@@ -68,17 +68,22 @@ def with_rename_fixes(
             explained += 1
             # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
             if ledger.provenance_of(str(moved.unit)) is None:
-                found = [replace(each, fix=fix) if _follows(each, entry.unit, moved) else each for each in found]
+                following = _consequences(ledger, found, entry.unit, str(moved.unit))
+                found = [replace(each, fix=fix) if each in following else each for each in found]
     if explained == len(leaving):
         found = [replace(each, fix=fix) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
     return tuple(found)
 
 
-def _follows(diagnostic: Diagnostic, old: str, moved: Diagnostic) -> bool:
-    """Return whether a diagnostic is about the old unit's pending teardown, or a claim that the two units dispute."""
-    if diagnostic.unit == old:
-        return diagnostic.code in (Code.TEARDOWN_PENDING, Code.RESOURCE_CLAIMED)
-    return diagnostic.unit == moved.unit and is_owned_by(diagnostic.message, f"{moved.environment}/{old}")
+def _consequences(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, new: str) -> list[Diagnostic]:
+    """Return the diagnostics about the old unit's pending teardown, or a claim that the two units dispute."""
+    owner = f"{ledger.snapshot.environment}/{old}"
+    subjects = {(old, Code.TEARDOWN_PENDING), (old, Code.RESOURCE_CLAIMED)}
+    if any(each.unit == new and each.related == owner for each in diagnostics):
+        subjects |= {(new, Code.RESOURCE_CLAIMED), (new, Code.PLAN_FAILED)}
+    if recorded_owner(ledger.observed_of(new)) == owner:
+        subjects.add((new, Code.UNIT_FAILED))
+    return [each for each in diagnostics if (each.unit, each.code) in subjects]
 
 
 def _left_behind(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:

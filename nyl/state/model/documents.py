@@ -292,6 +292,8 @@ class Condition(Document, frozen=True):
     extra: Data = {}
     unstarted: bool = False
     """Whether this execution failed before its first effect."""
+    owner: str | None = None
+    """For a refused claim, the unit that owns the resource, as `environment/unit`."""
 
 
 class TeardownWait(Document, frozen=True):

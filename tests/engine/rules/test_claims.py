@@ -7,12 +7,13 @@ from nyl.engine.rules.claims import (
     adoption_error,
     continuity_error,
     execution_error,
-    is_owned_by,
+    recorded_owner,
     shared_resource,
     successor_error,
     teardown_error,
 )
 from nyl.units.claims import ABSENT, with_serial
+from tests.engine.builders import failed, observed
 from tests.engine.rules.tables import table
 
 CLAIMED, CHANGED = Code.RESOURCE_CLAIMED, Code.RESOURCE_CHANGED
@@ -161,13 +162,19 @@ def test_a_unit_stops_unless_it_finds_the_state_that_it_applied(unit, found, exp
     assert code(continuity_error(unit, found)) is expected
 
 
+def test_a_refused_execution_identifies_the_owner():
+    assert execution_error(declared("db"), STATE, [applied("old")]).diagnostic.related == "dev/old"
+
+
 @table(
-    "error, owner, expected",
+    "category, reason, owner, expected",
     {
-        "the owner": (execution_error, "dev/old", True),
-        "a prefix of its name": (execution_error, "dev/ol", False),
-        "a refused teardown": (teardown_error, "dev/old", False),
+        "recorded": ("ownership", "refused", "dev/old", "dev/old"),
+        "an earlier release": ("ownership", "Unit dev/db claims x, but unit dev/old owns it", None, "dev/old"),
+        "another refusal": ("ownership", "Units dev/db and dev/old both claim x", None, None),
+        "a tool's output": ("execution", "x, but unit dev/old owns it", None, None),
     },
 )
-def test_a_stored_refusal_identifies_the_owner(error, owner, expected):
-    assert is_owned_by(error(declared("db"), STATE, [applied("old")]).diagnostic.message, owner) is expected
+def test_a_stored_refusal_identifies_the_owner(category, reason, owner, expected):
+    condition = replace(failed(), category=category, reason=reason, owner=owner)
+    assert recorded_owner(observed(condition=condition)) == expected
