@@ -75,8 +75,8 @@ def command(
     """Recover interrupted runs, or resolve failed and uncertain units.
 
     Without --unit, imports the results of runs that were killed, were cancelled, could not push or had their lease
-    broken. With --unit, records --retry, --unchanged, --accept or --abandon-teardown for the next reconcile. Does not
-    run any units.
+    broken. With --unit, records --retry, --unchanged, --accept or --abandon-teardown for the next reconcile, after
+    importing a run that has ended. Works from any checkout and does not run any units.
     """
     _check(units, retry, accept, reason, abandon_teardown, unchanged)
     if units and from_file is not None:
@@ -84,7 +84,6 @@ def command(
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import Form
     from nyl.engine.commands.recover import (
-        OPERATION,
         RecoverRequest,
         UnitDecision,
         abandon_teardowns,
@@ -105,7 +104,7 @@ def command(
         recover = partial(abandon_teardowns, request=request, units=units)
     else:
         recover = partial(recover_environment, request=request)
-    return run_leased(recover, View(Form(output), environment=environment), OPERATION)
+    return run_leased(recover, View(Form(output), environment=environment), request.operation.name)
 
 
 def _check(

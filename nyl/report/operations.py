@@ -22,6 +22,8 @@ def detail_lines(report: Report) -> Iterator[str]:
             yield from wrapped(sentence, "  ", "    ")
         return
     for name, value in report.details.items():
+        if recovers and name == "unit":  # The Recovery reference defines the piped text without it.
+            continue
         if is_piped and recovers and name in _RECOVER_FIELDS:
             text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False, default=str)
             yield one_line(f"  {name}: {text}")
@@ -55,21 +57,23 @@ def _recovery(report: Report) -> Iterator[str]:
     environment = report.environments[0].environment
     if broken := details.get("leaseBroken"):
         yield f"{person(broken['by'])} broke the lease {_when(broken['at'], report)}: {broken['reason']}"
-    yield from _cleared("The unit", details, report)
-    for unit, cleared in details.get("units", {}).items():
-        yield from _cleared(f"`{unit}`", cleared, report)
-    for name, sentence in (
-        ("imported", "Imported the results of {}."),
-        ("recovered", "The outcome of {} is unknown, because the run was interrupted."),
-        ("abandoned", "Stopped the teardown of {}."),
+    decisions = {details["unit"]: details} if "unit" in details else details.get("units", {})
+    decided = {*decisions, *details.get("abandoned", ())}
+    uncertain = [unit for unit in details.get("recovered", ()) if unit not in decided]
+    for units, sentence in (
+        (details.get("imported"), "Imported the results of {}."),
+        (uncertain, "The outcome of {} is unknown, because the run was interrupted."),
+        (details.get("abandoned"), "Stopped the teardown of {}."),
     ):
-        if units := details.get(name):
+        if units:
             yield sentence.format(", ".join(f"`{unit}`" for unit in units))
+    for unit, cleared in decisions.items():
+        yield from _cleared(f"`{unit}`", cleared, report)
     if "released" in details and "runs" in details:
         yield f"Released {details['released']}."
     elif not (details.keys() & _STATE_COMMITS):
         yield "There was nothing to recover."
-    elif details.get("recovered"):
+    elif uncertain:
         yield f"Run `nyl status -e {environment}` to see how to continue."
     else:
         yield f"No unit was run. Run `nyl reconcile -e {environment}` to continue."

@@ -9,12 +9,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import NAME_RULE, did_you_mean, is_name
+from nyl.engine.commands.run_import import Imported, operate_after_import
 from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.states import environment_named, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held, lift_hold, repair_approval_warning, repair_of
-from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units, operate
+from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units
 from nyl.state.model.documents import Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
@@ -36,7 +37,7 @@ class _HoldRequest(Struct, frozen=True):
     kinds: dict[str, tuple[str, str]]
     head: str
 
-    def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+    def change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         """Return the held documents. Existing holds are unchanged."""
         hold, record = self.hold(actor), snapshot.environment_record
         declared = DeclaredKinds(record.source_commit if record else self.head, self.kinds)
@@ -69,13 +70,13 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     """Hold units in any lifecycle state.
 
     A run in progress receives the holds, starts none of the units, and writes the holds with its results. Raises
-    NYL-UNIT-UNKNOWN for an invalid name, and the errors of `operate`.
+    NYL-UNIT-UNKNOWN for an invalid name, and the errors of `operate_after_import`.
     """
     request = _hold_request(workspace, operation, units, reason)
     attempt = replace(operation, wait_lease=None)
     for _ in range(_TRIES):
         try:
-            return operate(workspace, attempt, request.change)
+            return operate_after_import(workspace, attempt, request.change)
         except LeaseUnavailable as occupied:
             sent = _send(workspace, operation, request, occupied) if occupied.held else None
             if sent is not None:
@@ -84,16 +85,16 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
             if attempt.wait_lease == timeout or not timeout:
                 raise
             attempt = replace(operation, wait_lease=timeout)
-    return operate(workspace, attempt, request.change)
+    return operate_after_import(workspace, attempt, request.change)
 
 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
     """Lift holds, so that the units return to their previous lifecycle state or pending deletion.
 
-    Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate`.
+    Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
     """
     named = named_units(operation.environment, units)
-    return operate(workspace, operation, lambda snapshot, _actor: _resumption(snapshot, named))
+    return operate_after_import(workspace, operation, lambda snapshot, *_: _resumption(snapshot, named))
 
 
 def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> _HoldRequest:

@@ -3,10 +3,8 @@
 Neither executes a unit or keeps a run ref. One push writes the transition and releases the lease.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,47 +12,29 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.ids import new_id
 from nyl.core.structs import replace
-from nyl.engine.model.requests import Selection, SourceChoice, no_such_unit
-from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.checkouts import slot_pool
-from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.prepare.invocation import Invocation, open_invocation
-from nyl.engine.prepare.promotions import confirm_promotion
-from nyl.engine.prepare.states import runner_name, state_of
+from nyl.engine.commands.run_import import OPERATION, Imported, import_runs, operate_after_import
+from nyl.engine.model.requests import no_such_unit
+from nyl.engine.model.results import Report
+from nyl.engine.prepare.states import state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.rules.attempts import attempts_of, for_teardown, has_attempt, with_known_attempts, without_attempts
+from nyl.engine.rules.attempts import attempts_of, has_attempt, with_known_attempts, without_attempts
 from nyl.engine.rules.attestations import checkpoint_changes
-from nyl.engine.rules.decision import RunRules
-from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.evidence import EvidenceCheckpoint, evidence_of, obsolete_evidence
-from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import (
-    Kind,
     abandon_command,
-    decide_lifecycle,
     is_in_progress,
     is_permitted,
     without_teardown,
     without_teardown_condition,
 )
-from nyl.engine.rules.teardown import Permissions
-from nyl.engine.run.agenda import RunFacts, RunOutcome
-from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.dead_runs import restore_run
-from nyl.engine.run.source_checks import check_source
-from nyl.engine.run.survey import resolve_environment
-from nyl.engine.run.teardowns import kinds_of, lifecycle_work
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,
     StateChange,
     StateOperation,
-    Transaction,
-    decide_and_write,
     named_units,
-    operate,
 )
 from nyl.git.config import Identity
 from nyl.state.leasing.outage import SavedRun
@@ -67,10 +47,7 @@ from nyl.state.model.documents import (
     ObservedUnit,
     Work,
 )
-from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot
-
-OPERATION = "recover"
-_NO_STATE = frozenset({Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_DIVERGED})
+from nyl.state.model.snapshot import Consumption, StateSnapshot
 
 
 class RecoverRequest(Struct, frozen=True):
@@ -83,6 +60,11 @@ class RecoverRequest(Struct, frozen=True):
     saved_run: Path | None = None
     """A file that a run saved because it could not push its results."""
 
+    @property
+    def operation(self) -> StateOperation:
+        """The request as an operation on the state."""
+        return StateOperation(OPERATION, self.environment, self.author, self.wait_lease)
+
 
 class UnitDecision(Struct, frozen=True):
     """`nyl recover --unit`: accept the checkpoint of `accepted_run`, or retry the unit if that is None."""
@@ -94,48 +76,63 @@ class UnitDecision(Struct, frozen=True):
 def recover_environment(workspace: Workspace, request: RecoverRequest) -> Report:
     """Import an environment's dead runs and record their lease breaks.
 
-    Raises NYL-COMMIT-IDENTITY-MISSING, NYL-RECOVER-REFUSED for an unusable file, validation errors and lease errors.
+    Raises NYL-COMMIT-IDENTITY-MISSING, NYL-RECOVER-REFUSED for an unusable file, and lease errors.
     """
-    identity = commit_identity(workspace, request.author)
     if request.saved_run is not None:
+        identity = commit_identity(workspace, request.author)
         restore_run(state_of(workspace, request.environment), SavedRun.read(request.saved_run), identity)
-    invocation = open_invocation(workspace, Selection((request.environment,)), SourceChoice(), requires_promotion=False)
-    return invocation.with_latest_promotion(request.environment, partial(_recover, invocation, request, identity))
+    return import_runs(workspace, request.operation, request.reason)
 
 
 def recover_unit(workspace: Workspace, request: RecoverRequest, decision: UnitDecision) -> Report:
-    """Record an operator's decision about one unit in one observed commit.
+    """Record an operator's decision about one unit in one observed commit, after importing a run that has ended.
 
-    Raises NYL-RECOVER-REFUSED, NYL-UNIT-UNKNOWN and lease errors, including NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED
-    until dead runs are imported.
+    Raises NYL-RECOVER-REFUSED, NYL-UNIT-UNKNOWN and lease errors, including NYL-LEASE-BROKEN.
     """
-    operation = StateOperation(OPERATION, request.environment, request.author, request.wait_lease)
+    run = decision.accepted_run
+    if run is None:
+        return retry_units(workspace, request, (decision.unit,))
     (unit,) = named_units(request.environment, (decision.unit,))
 
-    def decide(snapshot: StateSnapshot, _actor: Actor) -> StateChange:
-        if decision.accepted_run is None:
-            return retry(snapshot, unit, request.reason)
-        return accept(snapshot, unit, decision.accepted_run, request.reason)
+    def decide(snapshot: StateSnapshot, _actor: Actor, imported: Imported) -> StateChange:
+        receipt = snapshot.observed[unit].receipt if unit in imported.units else None
+        if receipt is not None and receipt.run == run:
+            return StateChange()
+        return accept(snapshot, unit, run, request.reason)
 
-    return operate(workspace, operation, decide)
+    return operate_after_import(workspace, request.operation, decide)
 
 
 def retry_units(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
     """Clear the conditions of several units in one commit. Raises like `recover_unit`, without changing any unit."""
-    return _decide_units(workspace, request, units, retry, "retry")
+    names = named_units(request.environment, units)
+
+    def decide(snapshot: StateSnapshot, _actor: Actor, imported: Imported) -> StateChange:
+        _reject_unseen_results(names, imported)
+        # A unit whose receipt was just imported has no condition, so the next run already treats it as usual.
+        changes = {unit: retry(snapshot, unit, request.reason) for unit in names if unit not in imported.units}
+        return _merged(snapshot, changes, "retry", request.reason)
+
+    return operate_after_import(workspace, request.operation, decide)
 
 
 def discard_attempts(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
     """Make the receipts of several units count again, in one transition. Raises like `recover_unit`."""
-    return _decide_units(workspace, request, units, unchanged, "unchanged")
+    names = named_units(request.environment, units)
+
+    def decide(snapshot: StateSnapshot, _actor: Actor, imported: Imported) -> StateChange:
+        _reject_unseen_results(names, imported)
+        changes = {unit: unchanged(snapshot, unit, request.reason) for unit in names}
+        return _merged(snapshot, changes, "unchanged", request.reason)
+
+    return operate_after_import(workspace, request.operation, decide)
 
 
 def abandon_teardowns(workspace: Workspace, request: RecoverRequest, units: Sequence[str]) -> Report:
     """Stop the started or requested teardowns of units in one transition. Raises like `recover_unit`."""
-    operation = StateOperation(OPERATION, request.environment, request.author, request.wait_lease)
     names = named_units(request.environment, units)
 
-    def decide(snapshot: StateSnapshot, actor: Actor) -> StateChange:
+    def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         record = AbandonedTeardown(str(actor.identity), actor.at, request.reason)
         documents = {unit: _with_teardown(snapshot, unit) for unit in names}
         observed = {
@@ -160,7 +157,7 @@ def abandon_teardowns(workspace: Workspace, request: RecoverRequest, units: Sequ
             diagnostics=diagnostics,
         )
 
-    return operate(workspace, operation, decide)
+    return operate_after_import(workspace, request.operation, decide)
 
 
 def retry(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
@@ -247,133 +244,36 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
     return fields
 
 
-def _decide_units(
-    workspace: Workspace,
-    request: RecoverRequest,
-    units: Sequence[str],
-    change_of: Callable[[StateSnapshot, str, str], StateChange],
-    result: str,
-) -> Report:
-    operation = StateOperation(OPERATION, request.environment, request.author, request.wait_lease)
-    names = named_units(request.environment, units)
-
-    def decide(snapshot: StateSnapshot, _actor: Actor) -> StateChange:
-        changes = {unit: change_of(snapshot, unit, request.reason) for unit in names}
-        if len(names) == 1:
-            return changes[names[0]]
-        drafts = {unit: change.transition for unit, change in changes.items()}
-        observed = {unit: document for draft in drafts.values() for unit, document in draft.observed.items()}
-        return StateChange(
-            DraftTransition(
-                desired={unit: document for draft in drafts.values() for unit, document in draft.desired.items()},
-                observed=observed,
-                summary={
-                    "units": {unit: {"result": result, "reason": request.reason} for unit in names},
-                    "conditions": {unit: draft.summary.get("condition") for unit, draft in drafts.items()},
-                },
-                consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, observed)),
-            ),
-            count=f"{len(names)} {result}",
-            details={"units": {unit: change.details for unit, change in changes.items()}},
-        )
-
-    return operate(workspace, operation, decide)
+def _reject_unseen_results(units: Sequence[str], imported: Imported) -> None:
+    """Stop a decision that would discard a late result, which the operator could not know before the import."""
+    for warning in imported.warnings:
+        if warning.code is Code.RUN_LATE_CHECKPOINT and warning.unit in units:
+            raise NylError(
+                Code.RECOVER_REFUSED, warning.message, warning.fix, environment=warning.environment, unit=warning.unit
+            )
 
 
-def _recover(invocation: Invocation, request: RecoverRequest, identity: Identity) -> Report:
-    workspace, prepared = invocation.workspace, invocation.prepare(request.environment)
-    store = invocation.states.store(prepared.environment)
-    transaction = Transaction(
-        workspace, store, OPERATION, identity, request.wait_lease, prepared.source.commit, imports=True
+def _merged(snapshot: StateSnapshot, changes: Mapping[str, StateChange], result: str, reason: str) -> StateChange:
+    """Combine the changes of several units into one transition."""
+    if not changes:
+        return StateChange()
+    if len(changes) == 1:
+        return next(iter(changes.values()))
+    drafts = {unit: change.transition for unit, change in changes.items()}
+    observed = {unit: document for draft in drafts.values() for unit, document in draft.observed.items()}
+    return StateChange(
+        DraftTransition(
+            desired={unit: document for draft in drafts.values() for unit, document in draft.desired.items()},
+            observed=observed,
+            summary={
+                "units": {unit: {"result": result, "reason": reason} for unit in changes},
+                "conditions": {unit: draft.summary.get("condition") for unit, draft in drafts.items()},
+            },
+            consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, observed)),
+        ),
+        count=f"{len(changes)} {result}",
+        details={"units": {unit: change.details for unit, change in changes.items()}},
     )
-    with ExitStack() as stack:
-        try:
-            session = stack.enter_context(transaction.lease())
-        except NylError as error:
-            if error.diagnostic.code not in _NO_STATE:
-                raise
-            return _release_broken_lease(replace(transaction, run=new_id()), error)
-
-        def write(conclusion: Conclusion) -> Report:
-            transaction.check_cancelled()
-            transition = conclusion.transition(runner_name(workspace.environ), workspace.clock.now())
-            if not transition.empty:
-                workspace.progress(prepared.name, "writing the imported results")
-            return _report(conclusion, session.conclude(transition))
-
-        decide = partial(_import_dead_runs, invocation, prepared, transaction, request.reason)
-        return decide_and_write(session, decide, write)
-
-
-def _release_broken_lease(transaction: Transaction, missing: NylError) -> Report:
-    """Release a broken lease so that a missing or moved state can be repaired. Without one, raise `missing`."""
-    runs = transaction.store.release_broken(transaction.request, transaction.wait_lease)
-    if not runs:
-        raise missing
-    warnings = tuple(replace(diagnostic, severity=Severity.WARNING) for diagnostic in missing.diagnostics)
-    section = EnvironmentReport(transaction.store.refs.environment, diagnostics=warnings)
-    details = {"released": "the broken lease; run refs stay until there is a state to import them to", "runs": runs}
-    return Report(ReportKind.OPERATION, (section,), operation=OPERATION, details=details)
-
-
-def _report(conclusion: Conclusion, landed: Landed) -> Report:
-    section = conclusion.section(landed, ())
-    commits = {"desired": landed.desired, "observed": landed.observed}
-    written = {name: commit for name, commit in commits.items() if commit is not None}
-    imports = {"imported": list(section.imported), "recovered": list(section.recovered), **section.details}
-    details = {**written, **dict(sorted(imports.items()))}
-    result = EnvironmentReport(
-        section.environment,
-        source=section.source,
-        desired=section.desired,
-        observed=section.observed,
-        written=section.written,
-        diagnostics=tuple(conclusion.ledger.takeover.warnings),
-    )
-    return Report(ReportKind.OPERATION, (result,), operation=OPERATION, details=details)
-
-
-def _import_dead_runs(
-    invocation: Invocation,
-    prepared: PreparedEnvironment,
-    transaction: Transaction,
-    reason: str,
-    snapshot: StateSnapshot,
-) -> Conclusion:
-    workspace, source, run = invocation.workspace, prepared.source, transaction.run
-    confirm_promotion(prepared, snapshot)
-    check_source(workspace, prepared, transaction.store, snapshot)
-    facts = RunFacts(prepared.name, run, source.commit, source.revision, snapshot.desired_commit, OPERATION, reason)
-    lifecycle = lifecycle_work(invocation.states, facts, Permissions(), kinds_of(prepared.units), deletes=False)
-    rules = RunRules(drift_repair=prepared.environment.drift_repair)
-    with slot_pool(invocation.slot_count, workspace.environ) as slots:
-        resolver = resolve_environment(invocation, prepared, snapshot, lifecycle, rules=rules, slots=slots)
-    ledger, outcome = resolver.ledger, RunOutcome()
-    ledger.settle_rest()
-    _mark_leaving(ledger, lifecycle.owned, lifecycle.kinds)
-    return Conclusion(
-        prepared,
-        facts,
-        resolutions=resolver.resolutions,
-        ledger=ledger,
-        outcome=outcome,
-        only=frozenset(),
-        kinds=lifecycle.kinds,
-        deletions=lifecycle.deletions(ledger, outcome),
-    )
-
-
-def _mark_leaving(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds) -> None:
-    """Mark imported units for deletion if they have left the ownership set."""
-    for name in ledger.takeover.touched:
-        document = ledger.desired.get(name)
-        if document is None:
-            continue
-        if owned.get(name) != (document.unit.api_version, document.unit.kind):
-            document = for_teardown(document, ledger.observed_of(name))
-        move = decide_lifecycle(document, owned.get(name), kinds.leaving_effect(document))
-        if move.document is not None:
-            ledger.desired[name] = move.document
 
 
 def _with_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
@@ -454,7 +354,7 @@ def _change(
             consumes=Consumption(evidence=needless),
         ),
         count=f"1 {fields['result']}",
-        details={**cleared, "evidence": evidence},
+        details={"unit": unit, **cleared, "evidence": evidence},
     )
 
 

@@ -25,20 +25,20 @@ from nyl.engine.model.results import (
     UnitRunFacts,
     UnitState,
 )
-from nyl.engine.prepare.environment import render_environment
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
-from nyl.engine.prepare.remotes import SourceRemote
-from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import ReadState
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
-from nyl.engine.run.dead_runs import importable_runs
+from nyl.engine.run.dead_runs import importable_runs, interrupted_commit
 from nyl.engine.run.leaving import leaving_warning
+from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.engine.run.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
 from nyl.engine.run.unit_reports import condition_warnings, status_verdict
 from nyl.engine.run.waits import only_waits, with_wait
+from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT
 from nyl.state.model.documents import ObservedUnit
@@ -98,15 +98,30 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
 
 
 def _section(invocation: Invocation, name: str, revision: str | None) -> EnvironmentReport:
+    """Report the status at the source commit, or at the deployed commit if the checkout could not be reconciled."""
+    now = invocation.workspace.clock.now()
     try:
-        if _head_is_unpublished(invocation, name):
-            return _recorded_section(invocation, name, revision)
-        prepared = invocation.prepare(name)
-        snapshot = invocation.states.store(prepared.environment).read_at(revision) if revision else None
+        prepared = None if _head_is_unpublished(invocation, name) else invocation.prepare(name)
+        store = invocation.states.store(invocation.workspace.worktree.environments[name])
+        if revision:
+            snapshot = store.read_at(revision)
+        else:
+            snapshot = store.read(cached=True)
+            store.check_project(snapshot)
+        deployed = _deployed_commit(snapshot, now)
+        notices: tuple[Diagnostic, ...] = ()
+        if prepared is None:
+            notices = (_unpublished(name, deployed),)
+            prepared = invocation.prepare_at(name, deployed or str(invocation.workspace.head))
+        elif deployed and revision is None and _is_outdated(invocation, prepared, snapshot, deployed):
+            with suppress(NylError):  # With --local, the deployed commit may not have been fetched.
+                prepared = invocation.prepare_at(name, deployed)
+                notices = (_outdated(name, deployed),)
         survey = survey_environment(invocation, prepared, snapshot, evaluates_fingerprints=False)
     except NylError as error:
         return replace(EnvironmentReport.failed(name, error), is_new=isinstance(error, NotInitialized))
-    return _report(survey, _runs(survey.snapshot, invocation.workspace.clock.now()))
+    report = _report(survey, _runs(snapshot, now))
+    return replace(report, diagnostics=(*notices, *report.diagnostics))
 
 
 def _head_is_unpublished(invocation: Invocation, name: str) -> bool:
@@ -115,28 +130,42 @@ def _head_is_unpublished(invocation: Invocation, name: str) -> bool:
     return follows_head and failure is not None and failure.diagnostic.code is Code.SOURCE_UNREACHABLE
 
 
-def _recorded_section(invocation: Invocation, name: str, revision: str | None) -> EnvironmentReport:
-    """Report the status at the last reconciled commit, or at HEAD if there is none."""
-    workspace = invocation.workspace
-    declared = workspace.worktree.environments[name]
-    store = invocation.states.store(declared)
-    snapshot = store.read_at(revision) if revision else store.read(cached=True)
-    store.check_project(snapshot)
+def _deployed_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
     record = snapshot.environment_record
-    commit = SourceRemote(workspace).revision(record.source_commit if record else str(workspace.head))
-    rendered = render_environment(workspace, declared, Source(commit), invocation.sources)
-    prepared = replace(invocation, rendered={**invocation.rendered, name: rendered}, failures={}).prepare(name)
-    survey = survey_environment(invocation, prepared, snapshot, evaluates_fingerprints=False)
-    report = _report(survey, _runs(snapshot, workspace.clock.now()))
-    shown = f" The status is that of the last reconciled commit, {commit[:12]}." if record else ""
-    notice = Diagnostic(
+    return interrupted_commit(snapshot, now) or (record.source_commit if record else None)
+
+
+def _is_outdated(invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, deployed: str) -> bool:
+    """Return whether a reconcile from this checkout would be rejected as a rollback."""
+    workspace, commit = invocation.workspace, prepared.source.commit
+    if is_known_ancestor(workspace.repository, deployed, commit):
+        return False
+    try:
+        check_source(workspace, prepared, invocation.states.store(prepared.environment), snapshot)
+    except NylError as error:
+        return error.diagnostic.code is Code.SOURCE_SUPERSEDED
+    return False
+
+
+def _unpublished(environment: str, deployed: str | None) -> Diagnostic:
+    shown = f" The status is that of the last reconciled commit, {deployed[:12]}." if deployed else ""
+    return Diagnostic(
         Code.SOURCE_UNREACHABLE,
-        f"HEAD has commits that are not on a protected ref of {name}.{shown}",
+        f"HEAD has commits that are not on a protected ref of {environment}.{shown}",
         "push or merge the commits to deploy them",
         Severity.WARNING,
-        name,
+        environment,
     )
-    return replace(report, diagnostics=(notice, *report.diagnostics))
+
+
+def _outdated(environment: str, deployed: str) -> Diagnostic:
+    return Diagnostic(
+        Code.SOURCE_SUPERSEDED,
+        f"This checkout is behind {environment}. The status is that of the last reconciled commit, {deployed[:12]}.",
+        "run `git pull` before you plan or reconcile",
+        Severity.WARNING,
+        environment,
+    )
 
 
 def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:

@@ -144,6 +144,13 @@ class Invocation(Struct, dict=True):
         rendered = self.rendered[name]
         return prepare_environment(self.workspace, rendered, lambda other: self._units_of(rendered, other))
 
+    def prepare_at(self, name: str, commit: str) -> PreparedEnvironment:
+        """Like `prepare`, at a commit that the state records. It is fetched, but not checked against protected refs."""
+        workspace = self.workspace
+        source = Source(SourceRemote(workspace).revision(commit))
+        rendered = render_environment(workspace, workspace.worktree.environments[name], source, self.sources)
+        return prepare_environment(workspace, rendered, lambda other: self._units_of(rendered, other))
+
     def with_latest_promotion(self, name: str, attempt: Callable[[], _Result]) -> _Result:
         """Call `attempt`. If it finds a new promotion under the lease, render that commit and call it again.
 

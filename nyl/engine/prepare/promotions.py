@@ -81,7 +81,7 @@ def recorded_source(states: States, environment: Environment, *, required: bool)
     except NylError as error:
         if required or workspace.head is None or error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
-        return Source(workspace.head)  # `nyl recover` releases the broken lease of a missing or moved state
+        return Source(workspace.head)  # The caller's own read of the state reports the error.
     store.check_project(snapshot)
     if path in snapshot.promotions:
         return promoted_source(workspace, environment, snapshot.promotions[path])

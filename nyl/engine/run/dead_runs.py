@@ -97,6 +97,19 @@ def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
     }
 
 
+def interrupted_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
+    """Return the source commit of the last dead reconcile, if it is more recent than the environment's record.
+
+    A runner that lost its lease can push results after later runs were recorded. Its commit is no longer deployed.
+    """
+    dead = importable_runs(snapshot, now)
+    for run in reversed(sort_runs(dead)):
+        record = dead[run].record
+        if record.operation == "reconcile" and record.read_observed == snapshot.observed_commit:
+            return record.source_commit
+    return None
+
+
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
     """Read a state that has no dead run to import, for a command that does other work before it writes.
 

@@ -105,9 +105,8 @@ def resolve_environment(
     """
     workspace, states, units = invocation.workspace, invocation.states, prepared.units
     history = RenameHistory(workspace, prepared.name, prepared.source)
-    # Repairing a rename can require an import first, so an import must not depend on that rename.
-    only_imports, store = lifecycle.facts.operation == "recover", states.store(prepared.environment)
-    ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history, skips_invalid_renames=only_imports)
+    store = states.store(prepared.environment)
+    ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history)
     forks = Forks(workspace, prepared, store)
     if lifecycle.deletes:
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)

@@ -96,7 +96,7 @@ def test_a_held_unit_stays_held_when_its_condition_is_cleared() -> None:
 )
 def test_the_report_shows_the_settled_condition(condition: Condition, reported: dict[str, object]) -> None:
     change = retry(known(condition), "db", "checked")
-    assert change.details == {"condition": reported, "evidence": []}
+    assert change.details == {"unit": "db", "condition": reported, "evidence": []}
 
 
 def test_accepting_makes_a_checkpoint_with_its_artifacts_the_receipt() -> None:

@@ -361,7 +361,7 @@ def _until_done(world: EffectsWorld, operation: Sequence[str], exits: Sequence[i
             return result
         message = result.stdout + result.stderr
         waiting = uncertain_units(world.origin)
-        if "NYL-LEASE-BROKEN" in message or ("NYL-RUN-UNIMPORTED" in message and operation[0] in ("hold", "resume")):
+        if "NYL-LEASE-BROKEN" in message:
             world.nyl("recover", "-e", "dev", *_REASON, exits=(0, 4))
         elif "NYL-LEASE-HELD" in message:
             world.later += BROKEN_AFTER

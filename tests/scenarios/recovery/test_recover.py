@@ -58,11 +58,28 @@ def test_recover_imports_a_cancelled_run_without_a_break(world: World) -> None:
     (run,) = deaths.runs(world)
     status = world.report("status", "-e", "dev", exits=4)
     assert {"NYL-RUN-UNIMPORTED", "NYL-UNIT-UNCERTAIN"} <= status.codes
-    rejected = world.report("recover", "-e", "dev", "--unit", "migrate", "--retry", "--reason", "x", exits=2)
-    assert "NYL-RUN-UNIMPORTED" in rejected.codes
     details = world.report("recover", "-e", "dev").json["details"]
     assert (details["imported"], details["recovered"], "leaseBroken" in details) == (["database"], ["migrate"], False)
     assert world.stored("observed/units/migrate.yaml")["condition"]["run"] == run
+
+
+@pytest.mark.parametrize(
+    ("words", "migrate"),
+    [
+        ("recover --unit migrate --retry --reason x --wait-lease 1h", "executed"),
+        ("recover --unit migrate --unit database --retry --reason x", "executed"),
+        ("recover --unit database --accept {run} --reason x", "uncertain"),
+        ("hold --unit migrate", "held"),
+    ],
+)
+def test_a_decision_imports_a_cancelled_run_first(world: World, words: str, migrate: str) -> None:
+    process = deaths.start_until(dying_pair(world), ["database", "migrate"])
+    process.terminate()
+    assert process.wait(40) == 4
+    deaths.open_gate(world)
+    report = world.report(*words.format(run=deaths.live_run(world)).split(), "-e", "dev")
+    assert report.json["details"]["imported"] == ["database"]
+    assert world.reconcile(exits=None).verdicts() == {"database": "current", "migrate": migrate}
 
 
 def test_recover_with_nothing_to_import_writes_nothing(world: World) -> None:
@@ -161,7 +178,6 @@ def test_importing_a_run_after_its_broken_lease_was_released_records_the_break(w
     assert [each["run"] for each in world.report("lease", "show", "-e", "dev").json["details"]["breaks"]] == [run]
     for ref, commit in tips.items():
         world.git("update-ref", ref, commit, cwd=world.origin)
-    assert "NYL-RUN-UNIMPORTED" in world.nyl("hold", "-e", "dev", "--unit", "migrate", exits=2).stderr
     world.nyl("recover", "-e", "dev")
     reported = summary(world)
     assert (reported["recovered"], reported["leaseBroken"]["reason"]) == (["migrate"], "runner was killed")  # type: ignore[index]

@@ -1,0 +1,252 @@
+"""Import dead runs without executing anything, for `nyl recover` and the commands that need an imported state.
+
+The checkout only locates the state. Results are imported as the dead runs recorded them, and declarations are read at
+the dead run's source commit, so that an outdated or unmerged checkout cannot change the outcome.
+"""
+
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from datetime import timedelta
+from functools import partial
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.ids import new_id
+from nyl.core.structs import replace
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
+from nyl.engine.prepare.declaration_history import RenameHistory
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.states import environment_named, runner_name
+from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.rules.decision import without_sensitive_values
+from nyl.engine.rules.drift import outdated_observations
+from nyl.engine.rules.holds import DeclaredKinds
+from nyl.engine.rules.ledger import Ledger, with_renames
+from nyl.engine.rules.lifecycle import is_in_progress
+from nyl.engine.rules.takeover import describe_breaks
+from nyl.engine.run.agenda import RunFacts
+from nyl.engine.run.conclusion import ledger_transition
+from nyl.engine.run.dead_runs import interrupted_commit, load_ledger
+from nyl.engine.run.producers import ForeignProducers, dependencies_of
+from nyl.engine.run.transaction import (
+    Actor,
+    StateChange,
+    StateOperation,
+    Transaction,
+    decide_and_write,
+    landed_section,
+    operate,
+    summary,
+)
+from nyl.engine.run.twins import record_twins
+from nyl.engine.run.unit_reports import imported_report
+from nyl.state.model.commit_message import SOURCE_COMMIT
+from nyl.state.model.documents import EnvironmentRecord, LifecycleState
+from nyl.state.model.snapshot import Landed, StateSnapshot, Transition
+from nyl.state.storage.errors import LeaseUnavailable
+
+OPERATION = "recover"
+_NO_STATE = frozenset({Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_DIVERGED})
+
+
+class Imported(Struct, frozen=True):
+    """The import that preceded an operation. It is empty if there was nothing to import."""
+
+    units: frozenset[str] = frozenset()
+    """The units whose receipts were imported."""
+    warnings: tuple[Diagnostic, ...] = ()
+
+
+DecideAfterImport = Callable[[StateSnapshot, Actor, Imported], StateChange]
+
+
+class _Import(Struct, frozen=True):
+    ledger: Ledger
+    transition: Transition
+
+
+def import_runs(workspace: Workspace, operation: StateOperation, reason: str = "") -> Report:
+    """Import an environment's dead runs and record their lease breaks, in one transition.
+
+    Raises NYL-COMMIT-IDENTITY-MISSING, NYL-ENVIRONMENT-UNKNOWN and lease errors.
+    """
+    identity = commit_identity(workspace, operation.author)
+    invocation = Invocation.unrendered(workspace, identity)
+    store = invocation.states.store(environment_named(workspace, operation.environment))
+    transaction = Transaction(workspace, store, OPERATION, identity, operation.wait_lease, imports=True)
+    with closing(invocation.sources), ExitStack() as stack:
+        try:
+            session = stack.enter_context(transaction.lease())
+        except NylError as error:
+            if error.diagnostic.code not in _NO_STATE:
+                raise
+            return _release_broken_lease(replace(transaction, run=new_id()), error)
+
+        def write(result: _Import) -> Report:
+            transaction.check_cancelled()
+            if not result.transition.empty:
+                workspace.progress(operation.environment, "writing the imported results")
+            return _report(result, session.conclude(result.transition))
+
+        return decide_and_write(session, partial(_decide, invocation, transaction, reason), write)
+
+
+def operate_after_import(workspace: Workspace, operation: StateOperation, decide: DecideAfterImport) -> Report:
+    """Like `operate`, but first import a run that was cancelled, could not push, or passed its deadline.
+
+    A broken lease still raises NYL-LEASE-BROKEN, as "Breaking a lease" in the Recovery reference requires.
+    """
+
+    def attempt(wait: timedelta | None, imported: Imported) -> Report:
+        return operate(
+            workspace, replace(operation, wait_lease=wait), lambda snapshot, actor: decide(snapshot, actor, imported)
+        )
+
+    try:
+        # With --wait-lease, this would wait for another command to import the run.
+        return attempt(None, Imported())
+    except LeaseUnavailable as unavailable:
+        has_ended = unavailable.diagnostic.code is Code.RUN_UNIMPORTED
+        if not (has_ended or operation.wait_lease):
+            raise
+    if not has_ended:
+        return attempt(operation.wait_lease, Imported())
+    report = import_runs(workspace, operation)
+    imported = Imported(frozenset(report.details.get("imported", ())), report.environments[0].diagnostics)
+    return _combined(report, attempt(operation.wait_lease, imported))
+
+
+def _decide(invocation: Invocation, transaction: Transaction, reason: str, snapshot: StateSnapshot) -> _Import:
+    workspace, name = invocation.workspace, snapshot.environment
+    now = workspace.clock.now()
+    interrupted = interrupted_commit(snapshot, now)
+    prepared = _prepare(invocation, name, interrupted) if interrupted else None
+    if prepared is None:
+        ledger = load_ledger(transaction.store, snapshot, {}, now)
+    else:
+        history = RenameHistory(workspace, name, prepared.source)
+        # Repairing a rename can require an import first, so an import must not depend on that rename.
+        ledger = load_ledger(transaction.store, snapshot, prepared.units, now, history, skips_invalid_renames=True)
+        record_twins(workspace, prepared, ledger, history)
+        # An imported execution outdates the attestations of its consumers.
+        foreign = ForeignProducers(invocation.states, workspace.worktree.environments, {})
+        for unit in prepared.units.values():
+            ledger.dependencies[unit.name] = dependencies_of(unit, map(foreign, unit.foreign))
+    ledger.settle_rest()
+
+    stored = snapshot.environment_record
+    commit = interrupted or (stored.source_commit if stored else workspace.head) or "0" * 40
+    ledger.write_holds(DeclaredKinds(commit, prepared.kinds if prepared else {}))
+    facts = RunFacts(name, transaction.run, commit, commit, snapshot.desired_commit, OPERATION, reason)
+    transition = _transition(workspace, ledger, facts)
+    if interrupted and not transition.empty:
+        # Later runs compare their source commit with this record, to detect a rollback.
+        transition = replace(transition, environment=_record(workspace, ledger, interrupted, prepared))
+    return _Import(ledger, with_renames(transition, ledger))
+
+
+def _prepare(invocation: Invocation, name: str, commit: str) -> PreparedEnvironment | None:
+    """Return None if the commit was never pushed, or needs a driver or a repository that this machine lacks."""
+    try:
+        return invocation.prepare_at(name, commit)
+    except NylError:
+        return None
+
+
+def _transition(workspace: Workspace, ledger: Ledger, facts: RunFacts) -> Transition:
+    takeover = ledger.takeover
+    units = [_unit_report(ledger, name) for name in sorted(takeover.touched)]
+    details = {"reason": facts.reason, **_details(ledger), "held": sorted(ledger.holds)}
+    entries = {name: value for name, value in details.items() if value}
+    body = summary(units, sorted(takeover.recovered), sorted(takeover.imported), entries)
+    transition = ledger_transition(ledger, facts, units, body, runner_name(workspace.environ), workspace.clock.now())
+    cleaned = without_sensitive_values(transition.desired, {**ledger.snapshot.observed, **transition.observed})
+    return replace(
+        transition,
+        observed={**transition.observed, **cleaned},
+        observations=outdated_observations(ledger.snapshot, transition.observed),
+    )
+
+
+def _unit_report(ledger: Ledger, name: str) -> UnitReport:
+    document = ledger.desired_of(name) or ledger.snapshot.desired.get(name)
+    if document is None or name in ledger.dropped:
+        return UnitReport(name, document.unit.kind if document else "", Result.REMOVED)
+    otherwise = Result.BLOCKED
+    if document.deletion is not None:
+        otherwise = Result.TEARING_DOWN if is_in_progress(document) else Result.PENDING_TEARDOWN
+    is_imported = name in ledger.takeover.imported
+    return imported_report(name, document.unit.kind, ledger.observed_of(name), otherwise, imported=is_imported)
+
+
+def _details(ledger: Ledger) -> dict[str, object]:
+    """Return the entries that the commit summary and the report share."""
+    takeover = ledger.takeover
+    by_unit = {
+        "approvals": takeover.approvals,
+        "moved": ledger.renames,
+        "confirmedRemoval": takeover.confirmed,
+        "incomplete": takeover.incomplete,
+    }
+    entries = {name: dict(sorted(units.items())) for name, units in by_unit.items() if units}
+    return {**describe_breaks(takeover.breaks), **entries}
+
+
+def _record(
+    workspace: Workspace, ledger: Ledger, commit: str, prepared: PreparedEnvironment | None
+) -> EnvironmentRecord:
+    """Return the environment's record at an interrupted run's commit. Only a finished reconcile is settled."""
+    name = ledger.snapshot.environment
+    record = ledger.snapshot.environment_record
+    if record is None:
+        record = EnvironmentRecord(name, commit, (), environment_named(workspace, name).document)
+    if prepared is None:
+        active = {unit for unit, document in ledger.recorded.items() if document.lifecycle is LifecycleState.ACTIVE}
+        return replace(
+            record, source_commit=commit, ownership=tuple(sorted(active.union(record.ownership))), settled=None
+        )
+    return replace(
+        record,
+        source_commit=commit,
+        ownership=tuple(sorted(prepared.units)),
+        document=prepared.environment.document,
+        settled=None,
+    )
+
+
+def _report(result: _Import, landed: Landed) -> Report:
+    snapshot, takeover = result.ledger.snapshot, result.ledger.takeover
+    commits = {"desired": landed.desired, "observed": landed.observed}
+    written = {name: commit for name, commit in commits.items() if commit is not None}
+    imports = {"imported": sorted(takeover.imported), "recovered": sorted(takeover.recovered)}
+    imports_and_details = dict(sorted({**imports, **_details(result.ledger)}.items()))
+    section = replace(
+        landed_section(snapshot.environment, snapshot, landed),
+        source=result.transition.trailers[SOURCE_COMMIT],
+        diagnostics=tuple(takeover.warnings),
+    )
+    return Report(ReportKind.OPERATION, (section,), operation=OPERATION, details={**written, **imports_and_details})
+
+
+def _combined(imported: Report, report: Report) -> Report:
+    """Add an import's details and warnings to the report of the operation that followed it."""
+    (before,), (section,) = imported.environments, report.environments
+    # A warning about the unit that was just decided on no longer applies.
+    warnings = tuple(warning for warning in before.diagnostics if warning.unit != report.details.get("unit"))
+    section = replace(section, written=before.written | section.written, diagnostics=(*warnings, *section.diagnostics))
+    details = {name: value for name, value in imported.details.items() if value}
+    return replace(report, environments=(section,), details={**details, **report.details})
+
+
+def _release_broken_lease(transaction: Transaction, missing: NylError) -> Report:
+    """Release a broken lease so that a missing or moved state can be repaired. Without one, raise `missing`."""
+    runs = transaction.store.release_broken(transaction.request, transaction.wait_lease)
+    if not runs:
+        raise missing
+    warnings = tuple(replace(diagnostic, severity=Severity.WARNING) for diagnostic in missing.diagnostics)
+    section = EnvironmentReport(transaction.store.refs.environment, diagnostics=warnings)
+    details = {"released": "the broken lease; run refs stay until there is a state to import them to", "runs": runs}
+    return Report(ReportKind.OPERATION, (section,), operation=OPERATION, details=details)
