@@ -12,6 +12,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, SourceChoice, StatusRequest
 from nyl.engine.model.results import (
@@ -34,7 +35,7 @@ from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.run.dead_runs import importable_runs, interrupted_commit
 from nyl.engine.run.leaving import leaving_warning
 from nyl.engine.run.source_checks import check_source
-from nyl.engine.run.survey import Survey, survey_environment
+from nyl.engine.run.survey import Survey
 from nyl.engine.run.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
 from nyl.engine.run.unit_reports import condition_warnings, status_verdict
 from nyl.engine.run.waits import only_waits, with_wait
@@ -117,11 +118,12 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
             with suppress(NylError):  # With --local, the deployed commit may not have been fetched.
                 prepared = invocation.prepare_at(name, deployed)
                 notices = (_outdated(name, deployed),)
-        survey = survey_environment(invocation, prepared, snapshot, evaluates_fingerprints=False)
+        survey, assumed = survey_recorded(invocation, prepared, snapshot)
     except NylError as error:
         return replace(EnvironmentReport.failed(name, error), is_new=isinstance(error, NotInitialized))
     report = _report(survey, _runs(snapshot, now))
-    return replace(report, diagnostics=(*notices, *report.diagnostics))
+    units = tuple(_with_assumption(unit) if unit.unit in assumed else unit for unit in report.units)
+    return replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
 
 
 def _head_is_unpublished(invocation: Invocation, name: str) -> bool:
@@ -207,6 +209,13 @@ def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:
         attestations=attestations,
         deployed=max(deployments, key=lambda run: run.at, default=None),
     )
+
+
+def _with_assumption(unit: UnitReport) -> UnitReport:
+    """Note that a unit is current only if its fingerprint or rendering is unchanged."""
+    if unit.verdict is not UnitState.CURRENT or unit.detail:
+        return unit
+    return replace(unit, detail="not evaluated")
 
 
 def _with_context(survey: Survey, unit: UnitReport) -> UnitReport:

@@ -22,7 +22,7 @@ from nyl.units.driver import (
 from nyl.units.inputs import Inputs
 from nyl.units.outcomes import Outcome, PlanOutcome, TeardownOutcome, VerifyOutcome
 from nyl.units.publication.cache import CompletionCache
-from nyl.units.publication.expansion import RELEASES, expand
+from nyl.units.publication.expansion import RELEASES, expand, source_paths
 from nyl.units.publication.waiting import TEARDOWN_WAIT_SCHEMA
 from nyl.units.source_project import SourceProject
 
@@ -102,6 +102,10 @@ class KubernetesPublicationDriver:
     def recall(self, unit: ResolvedUnit, source: SourceProject) -> Completion | None:
         """Return the cached result of `complete`, if any."""
         return CompletionCache(unit.spec, source).recall()
+
+    def source_paths(self, spec: Mapping[str, Any], project: Project) -> list[str]:
+        """Return the paths that `nyl status` compares with the recorded commit if `recall` finds nothing."""
+        return source_paths(project, spec["target"])
 
     @confirms
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:

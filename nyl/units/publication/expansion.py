@@ -61,6 +61,20 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
     return Expansion({**spec, RELEASES: releases}, types, claims, pushes)
 
 
+def source_paths(project: Project, target: str) -> list[str]:
+    """Return the files that declare a target, its cluster and its groups, and the directories of its Releases."""
+    declarations = collect_declarations(project, Problems())
+    declared = declared_target(project, target)
+    paths = [declared.location.file]
+    if cluster := declarations.clusters.get(declared.cluster):
+        paths.append(cluster.location.file)
+    for group in _enabled_groups(declarations, target).values():
+        paths.append(group.location.file)
+        if not group.source.is_remote:
+            paths.append(group.source.path)
+    return paths
+
+
 def _pushes(project: Project, target: str) -> Iterator[PushedBranch]:
     """Yield the target's branch, unless the target is invalid."""
     with suppress(NylError):

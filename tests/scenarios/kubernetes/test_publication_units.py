@@ -125,10 +125,14 @@ def test_a_change_is_planned_with_its_files_and_published_with_the_approval_of_i
     assert "region: planned" in world.published()
 
 
-def test_status_renders_nothing(world: PublicationWorld) -> None:
+def test_status_compares_the_source_files_instead_of_rendering(world: PublicationWorld) -> None:
     assert world.report("status", "-e", "dev").unit("kubernetes")["receipt"] == "current"
+    world.unit("smoke", dependsOn=["kubernetes"]).commit()
+    world.reconcile()
+    assumed = world.report("status", "-e", "dev", cwd=world.clone("monitor", "--depth=1")).unit("kubernetes")
+    assert (assumed["state"], assumed["detail"]) == ("current", "not evaluated")
     world.data("two").commit()
-    status = world.report("status", "-e", "dev", exits=(0, 2))
+    status = world.report("status", "-e", "dev", exits=2)
     assert status.unit("kubernetes")["state"] == "ready"
     assert "not evaluated" in status.unit("kubernetes")["detail"]
     assert "rendering" not in status.stderr

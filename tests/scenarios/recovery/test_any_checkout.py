@@ -7,6 +7,7 @@ import pytest
 
 from tests.scenarios.recovery.test_takeover import dying_pair
 from tests.support.faults import crashes as deaths
+from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
 _REASON = ("--reason", "checked")
@@ -102,3 +103,18 @@ def test_a_run_of_an_unpushed_commit_is_imported_without_running_fingerprints(wo
     assert world.report("recover", "-e", "dev", cwd=laptop).json["details"]["imported"] == ["database"]
     assert not (world.tmp / "asked").exists()
     assert world.reconcile(exits=4).verdicts() == {"database": "current", "migrate": "uncertain"}
+
+
+def test_status_assumes_the_recorded_fingerprint_until_the_spec_files_or_references_differ(world: World) -> None:
+    fingerprint = ["sh", "-c", f"echo fingerprint >> {world.log}"]
+    world.pair().unit("smoke", dependsOn=["migrate"])
+    migrate = {"values": {"host": from_unit("database", "host")}, "fingerprint": fingerprint}
+    world.unit("migrate", **migrate).initialise().reconcile()
+    status = world.forget().report("status", "-e", "dev", cwd=world.clone("monitor"))
+    assert (status.unit("migrate")["detail"], world.ran()) == ("not evaluated", [])
+    for change in ({"script": "# 2"}, {"arguments": ["2"]}):
+        world.unit("migrate", **migrate, **change).commit()
+        assert world.report("status", "-e", "dev", exits=2).verdicts()["migrate"] == "ready"
+    world.unit("migrate", **migrate).environment(values={"size": "large"}).commit()
+    world.reconcile("--unit", "database")
+    assert world.report("status", "-e", "dev", exits=2).verdicts()["migrate"] == "ready"
