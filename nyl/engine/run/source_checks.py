@@ -37,6 +37,7 @@ from nyl.git.partial_clones import fetch_trees
 from nyl.git.shallow import boundary
 from nyl.git.worktree.status import base_of
 from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.state.store import StateStore
@@ -106,7 +107,9 @@ class Deployed:
         if self.desired is None:
             return True
         transition = last_change(self._access.remote, self.desired, self._access.paths.environment)
-        return transition is not None and _OVERRIDE.search(self._access.message(transition)) is not None
+        message = self._access.message(transition) if transition else ""
+        # `nyl recover` records an interrupted run's commit, which is no better known after the import.
+        return _OVERRIDE.search(message) is not None or f"{OPERATION}: recover" in message.splitlines()
 
 
 def check_source(

@@ -118,3 +118,16 @@ def test_status_assumes_the_recorded_fingerprint_until_the_spec_files_or_referen
     world.unit("migrate", **migrate).environment(values={"size": "large"}).commit()
     world.reconcile("--unit", "database")
     assert world.report("status", "-e", "dev", exits=2).verdicts()["migrate"] == "ready"
+
+
+def test_the_branch_still_replaces_an_imported_hotfix(world: World) -> None:
+    world.environment(protectedRefs=["main", "hotfix"]).unit("web", script=deaths.waits(world), idempotent=True)
+    world.initialise().git("switch", "-qc", "hotfix")
+    world.commit(branch="hotfix")
+    world.git("switch", "-q", "main")
+    process = deaths.start_until(world, ["web"], "-e", "dev", "--source", "hotfix")
+    process.terminate()
+    process.wait(40)
+    deaths.open_gate(world)
+    world.nyl("recover", "-e", "dev")
+    assert world.reconcile().verdicts() == {"web": "recovered"}
