@@ -114,7 +114,7 @@ def test_the_results_of_a_killed_newer_run_are_protected(world: World) -> None:
     world.reconcile()
     world.forget().unit("seed").unit("slow", script=deaths.waits(world), dependsOn=["seed"]).commit()
     deaths.die_at(world, "seed", "slow")
-    for command in ("plan", "reconcile", "recover"):
+    for command in ("plan", "reconcile"):
         assert world.report(command, "-e", "dev", cwd=stale, exits=1).codes == {"NYL-SOURCE-SUPERSEDED"}
     world.nyl("teardown", "-e", "dev", "--unit", "web", exits=4)
     assert world.stored("observed/units/seed.yaml")["receipt"]

@@ -108,3 +108,9 @@ def test_a_policys_output_appears_once_and_its_waiver_is_in_the_history(world: W
     assert "1 executed; waived security for bucket" in world.nyl("history", "-e", "dev").stdout
     world.nyl("status", "--report", f"html:{world.tmp / 'status.html'}")
     assert "waived security for bucket" in (world.tmp / "status.html").read_text()
+
+
+def test_a_retry_names_the_unit(world: World) -> None:
+    world.environment().unit("migrate", script="exit 3").initialise().reconcile(exits=3)
+    shown = screen(world, "recover", "-e", "dev", "--unit", "migrate", "--retry", "--reason", "fixed")
+    assert "`migrate` is no longer marked as failed" in shown
