@@ -11,6 +11,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.model.events import Step
@@ -26,6 +27,7 @@ from nyl.engine.model.results import (
     UnitRunFacts,
     UnitState,
 )
+from nyl.engine.model.stops import NOT_EVALUATED
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.states import ReadState
@@ -215,7 +217,7 @@ def _with_assumption(unit: UnitReport) -> UnitReport:
     """Note that a unit is current only if its fingerprint or rendering is unchanged."""
     if unit.verdict is not UnitState.CURRENT or unit.detail:
         return unit
-    return replace(unit, detail="not evaluated")
+    return replace(unit, detail=Clauses(NOT_EVALUATED))
 
 
 def _with_context(survey: Survey, unit: UnitReport) -> UnitReport:

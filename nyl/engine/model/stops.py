@@ -8,6 +8,7 @@ from msgspec import Struct
 from nyl.core.sentences import Phrase
 
 NO_RECEIPT = Phrase("no receipt", "not deployed yet")
+NOT_EVALUATED = Phrase("not evaluated", "`nyl plan` checks its inputs")
 DRIFT = Phrase("drifted")
 INPUTS_CHANGED = Phrase("execution inputs changed", "its inputs changed")
 """Reports name the changed files and values instead, if they know them."""

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
-from nyl.engine.model.stops import DRIFT, INPUTS_CHANGED, NO_RECEIPT, Cause, Grant, Stop
+from nyl.engine.model.stops import DRIFT, INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, Grant, Stop
 from nyl.engine.rules.approvals import (
     MANUAL_APPROVAL,
     ApprovalSubject,
@@ -44,7 +44,6 @@ from nyl.units.outcomes import FailureCategory, InspectOutcome, NotApplied, Succ
 
 _MAX_SUBSETS = 256
 """Enough for every combination of eight sensitive outputs."""
-_NOT_EVALUATED = Phrase("not evaluated", "`nyl plan` checks its inputs")
 _REPAIRED = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
 
 
@@ -190,7 +189,7 @@ def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) ->
     """Decide for a unit whose execution key is unknown because its fingerprint was not evaluated."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, None)
-    return Decision(DecisionStatus.READY, Clauses(_NOT_EVALUATED if observed and observed.receipt else NO_RECEIPT))
+    return Decision(DecisionStatus.READY, Clauses(NOT_EVALUATED if observed and observed.receipt else NO_RECEIPT))
 
 
 def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause.PRODUCER) -> Decision:
