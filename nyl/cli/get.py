@@ -236,8 +236,8 @@ def states_command(environment: str, limit: int, output: str) -> "Exit":
     Pass a state to `nyl promote --state-revision`, or its source commit to `--revision`.
     """
     from nyl.cli.shared.invocation import show_described
-    from nyl.engine.commands.facts import state_facts
     from nyl.engine.commands.get import list_states
+    from nyl.engine.prepare.facts import state_facts
     from nyl.report.states import states_text
 
     return show_described(
@@ -262,8 +262,8 @@ def states_command(environment: str, limit: int, output: str) -> "Exit":
 def promotions_command(environments: tuple[str, ...], revision: str | None, output: str) -> "Exit":
     """List each path's latest promotion to an environment. `nyl history` lists earlier ones."""
     from nyl.cli.shared.invocation import show_described
-    from nyl.engine.commands.facts import read_facts
     from nyl.engine.commands.get import list_promotions
+    from nyl.engine.prepare.facts import read_facts
     from nyl.report.promotions import records_text
 
     return show_described(

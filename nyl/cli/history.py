@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 def command(environment: str, unit: str | None, limit: int | None, output: str) -> "Exit":
     """List an environment's state changes (transitions), newest first."""
     from nyl.cli.shared.invocation import show_described
-    from nyl.engine.commands.facts import read_facts
     from nyl.engine.commands.state import past_transitions
+    from nyl.engine.prepare.facts import read_facts
     from nyl.report.histories import history_text
 
     return show_described(

@@ -16,8 +16,8 @@ from msgspec import Struct
 from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
-from nyl.engine.commands.plan_files import read_report_file
 from nyl.engine.model.results import Action
+from nyl.engine.prepare.plan_files import read_report_file
 from nyl.github.comments import LONGEST_KEY
 
 PREFIX = "NYL_ACTION_"

@@ -22,8 +22,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.plan_files import read_report_file
 from nyl.engine.model.results import Report, ReportKind
+from nyl.engine.prepare.plan_files import read_report_file
 from nyl.github.actions import add_to_summary, annotations, workflow_command, write_outputs
 from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere

@@ -122,7 +122,7 @@ def run_operation(
             workspace.spool = Spool()
             report = act(workspace)
             if view.is_interactive or report.activity is not None:
-                from nyl.engine.commands.facts import with_facts
+                from nyl.engine.prepare.facts import with_facts
 
                 report = with_facts(workspace, report)
             public = _public_variables(workspace) if targets else ()

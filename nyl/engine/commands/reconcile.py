@@ -14,12 +14,12 @@ from msgspec import Struct, field
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.sentences import Sentence
 from nyl.engine.commands.deferred_teardowns import approvals_in_scope, finish_teardowns, first_pass
-from nyl.engine.commands.plan_files import read_plan_file, read_shown_files
 from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.checkouts import RecordedUnits
 from nyl.engine.prepare.environment import PreparedEnvironment, environments_needed
 from nyl.engine.prepare.invocation import Invocation, open_invocation
+from nyl.engine.prepare.plan_files import read_plan_file, read_shown_files
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.promotions import Promotions, confirm_promotion, unapplied_records
 from nyl.engine.prepare.validation import has_claims

@@ -91,7 +91,7 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
 
         sections = with_promotions(invocation.states, sections, request.revision)
     if request.with_authors:
-        from nyl.engine.commands.facts import with_authors
+        from nyl.engine.prepare.facts import with_authors
 
         declared, states = workspace.worktree.environments, invocation.states
         names = [section.environment for section in sections if section.units]

@@ -10,9 +10,9 @@ from nyl.cli.shared.output import Form, Target, TargetForm, emit
 from nyl.core.canonical import digest_bytes
 from nyl.core.system import Spool
 from nyl.engine.commands.plan import plan
-from nyl.engine.commands.plan_files import read_report_file
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.prepare.plan_files import read_report_file
 from tests.engine.projects import workspace
 from tests.support.worlds.world import World
 
