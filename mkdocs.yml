@@ -110,7 +110,6 @@ nav:
       - Python API: reference/python-api.md
       - Test methods: reference/test-methods.md
   - Project:
-      - Architecture: architecture.md
       - Writing a driver: project/drivers.md
       - Benchmarks: benchmarks.md
       - Testing: project/testing.md

@@ -55,16 +55,19 @@ def test_an_operation_that_gets_a_signal_while_it_takes_the_lease_releases_it(
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_an_import_that_gets_a_signal_does_not_wait_for_a_fingerprint(pair: World) -> None:
+def test_an_import_that_gets_a_signal_puts_the_broken_lease_back(pair: World, number: signal.Signals) -> None:
     gate = Gate(pair).close()
     pair.unit("migrate", script=gate.script).commit()
-    run = killed_run(pair)
+    killed_run(pair)
     gate.open()
     pair.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
-    slow = f"touch {pair.tmp}/pushed; exec sleep 600"
-    pair.unit("migrate", fingerprint=["sh", "-c", slow]).commit()
-    assert ended(signalled(pair, signal.SIGTERM, "recover", "-e", "dev")) == (4, ["NYL-RUN-CANCELLED"])
-    assert f"refs/nyl/dev/runs/{run}" in pair.refs()
+    before = pair.state_refs()
+    stall(pair)
+    process = signalled(pair, number, "recover", "-e", "dev")
+    Gate(pair, "push").open()
+    assert ended(process) == (4, ["NYL-RUN-CANCELLED"])
+    after = pair.state_refs()
+    assert after.keys() == before.keys()
     assert pair.report("lease", "show", "-e", "dev").json["details"]["lease"]["state"] == "broken"
 
 

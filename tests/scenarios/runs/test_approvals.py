@@ -304,7 +304,7 @@ def test_a_unit_that_leaves_is_torn_down_with_an_approval_only(planned: World) -
     unapproved = planned.reconcile("--allow-teardown", exits=2)
     assert unapproved.verdicts()["net"] == "pending-teardown"
     (warning,) = [each for each in unapproved.diagnostics if each["code"] == "NYL-TEARDOWN-PENDING"]
-    assert "`nyl reconcile -e dev --allow-teardown --approve net=<digest>`" in warning["fix"]
+    assert "`nyl reconcile -e dev --allow-teardown-of net --approve net=<digest>`" in warning["fix"]
     assert "--approve net=<digest>" in planned.plan(exits=2).unit("net")["detail"]
     another = planned.forget().reconcile("--allow-teardown", "--approve", execution, exits=2)
     assert another.verdicts()["net"] == "pending-teardown"
