@@ -113,13 +113,17 @@ def _item(diagnostic: Diagnostic) -> str:
 
 def _linked_prose(text: str) -> str:
     """Escape a fix, and link the workflows in it."""
-    pieces = []
+    markdown = ""
     for is_link, parts in groupby(parts_of(text), key=lambda part: isinstance(part, Workflow)):
         if is_link:
-            pieces += [part.link for part in parts if isinstance(part, Workflow)]
-        else:
-            pieces.append(prose(clipped("".join(map(str, parts)).strip(), _LONGEST)))
-    return " ".join(pieces)
+            markdown += "".join(f" {part.link}" for part in parts if isinstance(part, Workflow))
+            continue
+        words = "".join(map(str, parts))
+        if markdown and words.startswith((",", ";", ":", ".")):  # `prose` would format lone punctuation as code
+            markdown += words[0]
+            words = words[1:]
+        markdown += f" {prose(clipped(words.strip(), _LONGEST))}"
+    return markdown.strip()
 
 
 def _head(diagnostic: Diagnostic) -> str:
