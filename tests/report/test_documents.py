@@ -21,7 +21,7 @@ from nyl.engine.model.results import (
 )
 from nyl.report.documents import WrittenReport, json_text, report_document, written_report
 from nyl.report.schema_files import report_schema
-from tests.report.builders import RUN, reconciled, section, unit, warning
+from tests.report.builders import NEW, RUN, reconciled, section, unit, warning
 
 COMMIT = "8400718ac2236aa6b71cd5a9c43d4ddd94545257"
 KEY = "sha256:" + "6" * 64
@@ -32,7 +32,7 @@ REPORTS = [
         ReportKind.PLAN,
         (
             section(
-                unit("a", Action.EXECUTE, reason="no receipt", execution_key=KEY, explanation=Explanation(("+ /x",))),
+                unit("a", Action.EXECUTE, reason=NEW, execution_key=KEY, explanation=Explanation(("+ /x",))),
                 source=COMMIT,
                 leaving=LEAVING,
             ),

@@ -7,6 +7,7 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyChanges, PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, Preview, Report, ReportKind, UnitReport
+from nyl.engine.model.stops import Cause, Stop
 from nyl.project.resources import Enforcement
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
@@ -14,7 +15,7 @@ from nyl.report.runner_values import without_runner_values
 from nyl.report.summaries import plan_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.report.text import report_text
-from tests.report.builders import section, unit
+from tests.report.builders import PLAN_APPROVAL, section, unit
 from tests.report.markdown.reports import DIGEST
 from tests.support.gfm import page
 
@@ -23,8 +24,10 @@ def result(outcome: str, enforcement: str = "deny", output: str = "", name: str 
     return PolicyResult(name, Enforcement(enforcement), PolicyOutcome(outcome), "c0ffee00" * 5, output)
 
 
-def checked(*results: PolicyResult, verdict: Action = Action.EXECUTE, name: str = "db") -> UnitReport:
-    return unit(name, verdict, changes="+ bucket", change_digest=DIGEST, policies=results)
+def checked(
+    *results: PolicyResult, verdict: Action = Action.EXECUTE, name: str = "db", stop: Stop | None = None
+) -> UnitReport:
+    return unit(name, verdict, changes="+ bucket", change_digest=DIGEST, policies=results, stop=stop)
 
 
 def plan(*units: UnitReport, **fields: object) -> Report:
@@ -42,7 +45,10 @@ def texts(report: Report) -> list[str]:
 @pytest.mark.parametrize("verdict", [Action.EXECUTE, Action.AWAIT_APPROVAL, Action.TEARDOWN])
 def test_a_denied_unit_is_offered_neither_a_reconcile_nor_an_approval(verdict: Action) -> None:
     denial = Diagnostic(Code.POLICY_DENIED, "denied", "fix it", unit="db")
-    report = plan(checked(result("fail", output="is public"), verdict=verdict), diagnostics=(denial,))
+    report = plan(
+        checked(result("fail", output="is public"), verdict=verdict, stop=Stop(Cause.POLICY_DENIED)),
+        diagnostics=(denial,),
+    )
     for text in texts(report):
         assert "Policy `security` denied the plan:" in text
         assert text.count("is public") == 1
@@ -53,7 +59,8 @@ def test_a_denied_unit_is_offered_neither_a_reconcile_nor_an_approval(verdict: A
 
 @pytest.mark.parametrize("verdict", [Action.AWAIT_APPROVAL, Action.TEARDOWN])
 def test_a_waiver_comes_with_its_digest(verdict: Action) -> None:
-    report = plan(checked(result("fail", "approval"), verdict=verdict))
+    stop = replace(PLAN_APPROVAL, cause=Cause.POLICY_WAIVER)
+    report = plan(checked(result("fail", "approval"), verdict=verdict, stop=stop))
     assert all(f"--approve db={DIGEST}" in text for text in texts(report))
 
 

@@ -11,9 +11,10 @@ from nyl.github.actions import UnitGroups
 from nyl.report.live_progress import LiveProgress
 from nyl.report.plain_progress import PlainProgress, elapsed
 from nyl.report.progress import ProgressMode, SilentProgress, progress_view
+from tests.report.builders import NEW
 from tests.support.actions.commands import process
 
-STARTED = UnitStarted("dev", "database", "no receipt")
+STARTED = UnitStarted("dev", "database", NEW)
 ENDED = UnitEnded("dev", "database", Result.FAILED, 1.23, "exit code 3")
 OUTPUT = UnitOutput("dev", "database", "creating\x1b[31m")
 
@@ -122,13 +123,13 @@ def test_quick_work_keeps_its_steps_to_itself() -> None:
 
 def test_a_step_that_takes_its_time_is_reported() -> None:
     stream = io.StringIO()
-    with PlainProgress(stream, SystemClock(), steps_at_once=False, first_word=0.02) as progress:
-        progress(Step(None, "fetching"))
+    progress = PlainProgress(stream, SystemClock(), steps_at_once=False, first_word=0.02)
+    progress(Step(None, "fetching"))  # before the heartbeat starts, which would otherwise race with this step
+    with progress:
         until_printed("fetching (", stream)
         progress(Step(None, "resolving"))
     assert stream.getvalue().startswith("fetching (")
-    # On a busy machine the next step takes its time as well.
-    assert "\nresolving" in stream.getvalue()
+    assert "\nresolving\n" in stream.getvalue()
 
 
 @pytest.mark.parametrize(

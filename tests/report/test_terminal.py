@@ -17,12 +17,14 @@ from tests.support.environment import clean_environment
 SCRIPT = """
 import os, sys
 from nyl.core.clock import SystemClock
+from nyl.core.sentences import Clauses
 from nyl.engine.model.events import UnitEnded, UnitStarted, WaveStarted
 from nyl.engine.model.results import Result
+from nyl.engine.model.stops import NO_RECEIPT
 from nyl.report.progress import ProgressMode, progress_view
 with progress_view(ProgressMode.AUTO, os.environ, SystemClock(), unit_output=True) as show:
     show(WaveStarted('dev', 1, 0, 3))
-    show(UnitStarted('dev', 'database', 'no receipt'))
+    show(UnitStarted('dev', 'database', Clauses(NO_RECEIPT)))
     sys.stdin.read()
     show(UnitEnded('dev', 'database', Result.EXECUTED, 0.4))
 """

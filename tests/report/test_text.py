@@ -12,7 +12,7 @@ from nyl.engine.model.results import (
     UnitState,
 )
 from nyl.report.text import overview_text, report_text
-from tests.report.builders import RUN, reconciled, section, unit
+from tests.report.builders import NEW, RUN, reconciled, section, unit
 
 
 def test_a_reconcile_prints_a_table_and_the_commits_it_wrote() -> None:
@@ -56,8 +56,9 @@ def test_a_cancelled_run_does_not_claim_that_nothing_changed() -> None:
 
 
 def test_why_a_unit_ran_is_not_a_detail_of_its_result() -> None:
-    text = report_text(reconciled(unit("a", Result.EXECUTED, reason="no receipt"), written=frozenset({"observed"})))
+    text = report_text(reconciled(unit("a", Result.EXECUTED, reason=NEW), written=frozenset({"observed"})))
     assert "no receipt" not in text
+    assert "not deployed yet" not in text
 
 
 def test_another_nyl_version_in_a_receipt_is_shown() -> None:
@@ -85,7 +86,7 @@ def test_leaving_units_are_listed_by_outcome() -> None:
 
 
 def test_a_plan_shows_actions_and_their_reasons() -> None:
-    report = Report(ReportKind.PLAN, (section(unit("a", Action.EXECUTE, reason="no receipt"), run=None),))
+    report = Report(ReportKind.PLAN, (section(unit("a", Action.EXECUTE, reason=NEW), run=None),))
     assert report_text(report) == (
         "UNIT  KIND     ACTION   DETAIL\na     Command  execute  not deployed yet\n\n  source:   8400\n"
     )
@@ -178,8 +179,9 @@ def test_text_from_elsewhere_breaks_no_table() -> None:
 
 
 def test_a_failure_without_a_detail_does_not_show_why_the_unit_ran() -> None:
-    text = report_text(reconciled(unit("a", Result.FAILED, reason="no receipt"), written=frozenset({"observed"})))
+    text = report_text(reconciled(unit("a", Result.FAILED, reason=NEW), written=frozenset({"observed"})))
     assert "no receipt" not in text
+    assert "not deployed yet" not in text
 
 
 def test_a_plan_shows_each_change_under_the_table_with_its_digest_ready_to_paste() -> None:

@@ -4,7 +4,16 @@ from typing import Any
 
 from nyl.core.clock import Instant
 from nyl.engine.model.references import Edge, UnitGraph
-from nyl.engine.model.results import Activity, EnvironmentReport, PromotionStatus, Report, ReportKind, UnitState
+from nyl.engine.model.results import (
+    Activity,
+    EnvironmentReport,
+    PromotionStatus,
+    Report,
+    ReportKind,
+    UnitReport,
+    UnitState,
+)
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.run.unit_reports import condition_warnings
 from tests.report.builders import section, unit
 
@@ -15,8 +24,21 @@ def status(*sections: EnvironmentReport, **activity: Any) -> Report:
     return Report(ReportKind.STATUS, sections, activity=Activity("shop", NOW, **activity))
 
 
+def recorded(name: str, state: UnitState, detail: str = "", **fields: Any) -> UnitReport:
+    """A unit with the stop that `nyl status` reports for its state."""
+    stops = {
+        UnitState.FAILED: Stop(Cause.FAILED, detail),
+        UnitState.UNCERTAIN: Stop(Cause.UNCERTAIN, detail),
+        UnitState.HELD: Stop(Cause.HELD, detail),
+        UnitState.BLOCKED: Stop(Cause.PRODUCER, detail),
+        UnitState.DRIFTED: Stop(Cause.DRIFTED, detail, Grant(reapply=True)),
+        UnitState.AWAITING_APPROVAL: Stop(Cause.APPROVAL, detail, Grant(approval=True)),
+    }
+    return unit(name, state, detail=detail, stop=stops.get(state), **fields)
+
+
 def environment(name: str, states: dict[str, str], *edges: tuple[str, str], after: str = "") -> EnvironmentReport:
-    units = [unit(unit_name, UnitState(state)) for unit_name, state in states.items()]
+    units = [recorded(unit_name, UnitState(state)) for unit_name, state in states.items()]
     return section(
         *units,
         environment=name,

@@ -9,11 +9,11 @@ from nyl.engine.run.unit_reports import condition_warnings
 from nyl.report.html import page as layout
 from nyl.report.html.page import html_text
 from tests.report.builders import section, unit
-from tests.report.html.reports import NOW, environment, status
+from tests.report.html.reports import NOW, environment, recorded, status
 
 
 def test_outputs_details_and_error_messages_are_omitted() -> None:
-    units = [unit(state.value, state, detail="hunter2", outputs={"key": "hunter2"}) for state in UnitState]
+    units = [recorded(state.value, state, detail="hunter2", outputs={"key": "hunter2"}) for state in UnitState]
     error = Diagnostic(Code.RESOURCE_INVALID, "hunter2", "remove hunter2", location=Location("web.yaml", 4))
     broken = EnvironmentReport("production", diagnostics=(error,))
     page = html_text(status(section(*units, diagnostics=condition_warnings("dev", units)), broken))

@@ -4,6 +4,7 @@ from itertools import pairwise
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.references import Edge, UnitGraph
 from nyl.engine.model.results import (
@@ -18,6 +19,7 @@ from nyl.engine.model.results import (
     UnitReport,
 )
 from nyl.units.outcomes import ResourceAction, ResourceChange
+from tests.report.builders import CHANGED, NEW, PLAN_APPROVAL, leaver
 
 SOURCE = "8400718ac2236aa6b71cd5a9c43d4ddd94545257"
 TREE = "4b825dc642cb6eb9a060e54bf8d69288fbee4904"
@@ -42,23 +44,19 @@ def plan_of(number: int) -> Report:
 
 def one() -> Report:
     """The first plan of a new project."""
-    return _plan(_unit("announcement", Action.EXECUTE, reason="no receipt"))
+    return _plan(_unit("announcement", Action.EXECUTE, reason=NEW))
 
 
 def five() -> Report:
     """A bit of everything: a reviewed change, a blocked consumer, a unit that leaves."""
     return replace(
         _plan(
-            _unit(
-                "cache",
-                Action.TEARDOWN,
-                reason="left the ownership set (removed)",
-                detail="needs --allow-teardown",
-            ),
+            leaver("cache"),
             _unit(
                 "database",
                 Action.AWAIT_APPROVAL,
-                reason="execution inputs changed; it needs an approval of this change",
+                reason=Clauses(CHANGED, PLAN_APPROVAL.text),
+                stop=PLAN_APPROVAL,
                 change_digest=DIGEST,
                 changes=DATABASE_PLAN,
                 explanation=Explanation(("~/values/size",), ("~scripts/database.sh",)),
@@ -67,7 +65,7 @@ def five() -> Report:
             _unit(
                 "api",
                 Action.EXECUTE,
-                reason="execution inputs changed",
+                reason=CHANGED,
                 explanation=Explanation(
                     ("~/values/image", "+/values/replicas"), ("-old.sh",), ("the fingerprint's output changed",)
                 ),
@@ -101,8 +99,7 @@ def six_hundred() -> Report:
     units = [_changing(f"service-{number:03}-of-the-{_AREAS[number % 6]}-team-{'x' * 28}") for number in range(560)]
     gone = [f"legacy-{number:02}" for number in range(40)]
     leaving = tuple(Leaving(each, LeavingReason.REMOVED, LeavingEffect.TEARDOWN) for each in gone)
-    reason = {"reason": "left the ownership set (removed)", "detail": "needs --allow-teardown"}
-    return _plan(*(_unit(each, Action.TEARDOWN, **reason) for each in gone), *units, leaving=leaving)
+    return _plan(*map(leaver, gone), *units, leaving=leaving)
 
 
 def _changing(name: str) -> UnitReport:
@@ -127,4 +124,5 @@ def _unit(name: str, verdict: Action, **fields: object) -> UnitReport:
 
 
 def _warning(message: str, code: Code = Code.UNIT_FAILED) -> Diagnostic:
-    return Diagnostic(code, message, "run `nyl recover -e production`", Severity.WARNING, environment="production")
+    fix = Sentence("run ", command("recover", "production"))
+    return Diagnostic(code, message, fix, Severity.WARNING, environment="production")

@@ -26,11 +26,11 @@ from nyl.engine.model.results import (
     UnitState,
     ValueChange,
 )
+from nyl.engine.rules.approvals import MANUAL_APPROVAL
 from nyl.project.resources import Enforcement
-from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
-from tests.report.builders import section, unit, warning
+from tests.report.builders import NEW, PLAN_APPROVAL, REMOVED, leaver, section, unit, warning
 from tests.report.markdown.reports import DIGEST, SOURCE, five, plan_of
 from tests.support.faults.unusual_text import nasty_text
 from tests.support.gfm import page
@@ -42,10 +42,6 @@ THERE = MarkdownContext("a" * 40, "b" * 40, "https://github.com/o/r/actions/runs
 
 def plan(*units: UnitReport, **fields: object) -> Report:
     return Report(ReportKind.PLAN, (section(*units, **{"run": None, **fields}),))
-
-
-def leaver(name: str) -> UnitReport:
-    return unit(name, Action.TEARDOWN, reason="left the ownership set (removed)", detail="needs --allow-teardown")
 
 
 def leaves(name: str) -> Leaving:
@@ -71,14 +67,14 @@ def test_digests_can_be_pasted() -> None:
 
 
 def test_units_of_several_environments_are_approved_by_their_whole_names() -> None:
-    waiting = unit("a", Action.AWAIT_APPROVAL, change_digest=DIGEST)
+    waiting = unit("a", Action.AWAIT_APPROVAL, changes="+ bucket", change_digest=DIGEST, stop=PLAN_APPROVAL)
     report = Report(ReportKind.PLAN, (section(waiting), section(waiting, environment="infra")))
     assert f"--approve infra/a={DIGEST}" in markdown_text(report, NOWHERE)
 
 
 def test_no_approval_is_offered_of_a_change_that_is_not_shown() -> None:
-    of_change = unit("hidden", Action.AWAIT_APPROVAL, approval=ApprovalPolicy(ApprovalBinding.PLAN))
-    of_key = unit("keyed", Action.AWAIT_APPROVAL, approval=ApprovalPolicy())
+    of_change = unit("hidden", Action.AWAIT_APPROVAL, change_digest=DIGEST, stop=PLAN_APPROVAL)
+    of_key = unit("keyed", Action.AWAIT_APPROVAL, stop=MANUAL_APPROVAL)
     text = markdown_text(Report(ReportKind.PLAN, (section(of_change, of_key),)), NOWHERE)
     assert "--approve keyed\n" in text
     assert "--approve hidden" not in text
@@ -92,7 +88,7 @@ def test_the_commits_of_a_pull_request_are_listed() -> None:
 
 
 def test_of_600_units_the_five_that_change_are_shown_and_the_rest_is_counted() -> None:
-    changing = [unit(f"new-{number}", Action.EXECUTE, reason="no receipt") for number in range(5)]
+    changing = [unit(f"new-{number}", Action.EXECUTE, reason=NEW) for number in range(5)]
     text = markdown_text(plan(*changing, *(unit(f"old-{n}", Action.NONE) for n in range(595))), NOWHERE)
     assert "## Plan of `dev`: 5 to execute\n\n600 units, 595 of them unchanged.\n" in text
     assert "<details><summary>595 unchanged units</summary>" in text
@@ -147,7 +143,7 @@ def test_every_operation_has_its_words(kind: ReportKind, verdict: Result, headli
 
 
 def test_a_run_reports_how_long_units_took_and_what_left() -> None:
-    gone = unit("old", Result.REMOVED, reason="left the ownership set (removed)")
+    gone = unit("old", Result.REMOVED, reason=REMOVED)
     failed = unit("a", Result.FAILED, detail="exit code 3", category="temporary", duration_ms=1260)
     text = markdown_text(Report(ReportKind.RECONCILE, (section(failed, gone, leaving=(leaves("old"),)),)), NOWHERE)
     assert "**1 unit left** `dev`\n>\n> - `old`: **removed**, its declaration was removed\n" in text
@@ -191,9 +187,7 @@ def size(text: str) -> int:
 def test_a_megabyte_of_output_for_each_of_300_units_keeps_every_row() -> None:
     wide = "名前 changes\n" * 80_000
     names = [f"unit-{number}" for number in range(300)]
-    text = markdown_text(
-        plan(*(unit(each, Action.EXECUTE, reason="no receipt", changes=wide) for each in names)), THERE
-    )
+    text = markdown_text(plan(*(unit(each, Action.EXECUTE, reason=NEW, changes=wide) for each in names)), THERE)
     assert size(text) < COMMENT_LIMIT
     assert text.count("| `unit-") == 300
     assert re.search(r"omits the details of 2\d\d units and part of the details of \d+ units. See \[the full", text)
@@ -204,7 +198,7 @@ def test_destroyed_and_replaced_resources_are_kept_when_native_plans_are_cut() -
     wide = (
         "  ~ 名前 changes\n" * 10_000 + "  # disk.main must be replaced\n  # vm.old will be destroyed\n0 to destroy\n"
     )
-    units = [unit(f"unit-{number}", Action.EXECUTE, reason="no receipt", changes=wide) for number in range(100)]
+    units = [unit(f"unit-{number}", Action.EXECUTE, reason=NEW, changes=wide) for number in range(100)]
     text = markdown_text(plan(*units), NOWHERE)
     assert size(text) < COMMENT_LIMIT
     assert "> **200 planned destructions**\n>\n> - `unit-0`: `# disk.main` must be replaced\n" in text
@@ -273,6 +267,7 @@ def hostile(text: str) -> Report:
         detail=text,
         changes=f"{text}\nx must be replaced\n",
         change_digest=text,
+        stop=replace(PLAN_APPROVAL, text=text),
         explanation=Explanation((f"~{text}",), (f"+{text}",), (text,), (ValueChange(text, text, text),)),
         preview=Preview((f"a{text}",)),
         plan_error=f"e{text}",

@@ -7,13 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from nyl.core.codes import Code
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Explanation, Report, ReportKind, Result, UnitReport, ValueChange
+from nyl.engine.rules.next_steps import execution_step
+from nyl.engine.rules.reviewed_plan import new_plan_fix
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, comment_text
 from nyl.report.markdown.plan_record import read_shown, without_shown
 from nyl.units.outcomes import ResourceAction, ResourceChange
-from tests.report.builders import reconciled, section, unit, warning
+from tests.report.builders import CHANGED, PLAN_APPROVAL, leaver, reconciled, section, unit, warning
 from tests.support.gfm import page
 
 WORKFLOWS = {name: f"https://github.com/o/r/{name}.yml" for name in ("nyl-approve", "nyl-operate", "nyl-reconcile")}
@@ -43,7 +46,7 @@ def recorded(text: str) -> dict[str, set[str]]:
 
 
 def test_an_equal_change_is_shown_once_in_stage_order_with_its_differences() -> None:
-    waiting = replace(deleting(size="9"), verdict=Action.AWAIT_APPROVAL)
+    waiting = replace(deleting(size="9"), verdict=Action.AWAIT_APPROVAL, stop=PLAN_APPROVAL)
     text = comment(dev=[deleting()], prod=[waiting], staging=[deleting()])
     assert re.findall("^###.*", text, re.MULTILINE) == [
         "### `dev`, `staging`, `prod`: 2 to execute, 1 awaiting approval"
@@ -136,7 +139,7 @@ def test_only_the_teardowns_that_a_shortened_alert_names_are_recorded() -> None:
 
 def test_a_reason_names_a_changed_value_without_revealing_it() -> None:
     changed = Explanation(("~/key",), values=(ValueChange("spec.key", '"old"', '"hunter2"'),))
-    text = comment(dev=[unit("a", Action.EXECUTE, reason="execution inputs changed", changed=changed)])
+    text = comment(dev=[unit("a", Action.EXECUTE, reason=CHANGED, changed=changed)])
     assert "| `spec.key` changed |" in text
 
 
@@ -149,20 +152,38 @@ def test_a_failed_unit_shows_the_tools_error_and_warnings() -> None:
     assert "Too small." in text
 
 
+def run(name: str, argument: str = "", **options: str | bool) -> str:
+    return Sentence("run ", replace(command(name, "dev", **options), argument=argument))
+
+
+def link(workflow: str) -> str:
+    return f"the [`{workflow}`](<{WORKFLOWS[workflow]}>) workflow"
+
+
 @pytest.mark.parametrize(
     ("fix", "expected"),
     [
-        ("run `nyl reconcile -e dev --approve a=sha256:1`", "run the [`nyl-approve`](<https://"),
-        ("run `nyl reconcile -e dev --allow-teardown` now", "workflow with `teardown` selected now"),
-        ("run `nyl recover -e dev --retry` and `nyl reconcile -e dev`", "`recover` and the [`nyl-reconcile`]"),
-        ("run `nyl recover -e dev --unit a --abandon-teardown`", "`nyl recover -e dev --unit a --abandon-teardown`"),
-        ("run `nyl recover -e dev --unit a --accept 1 --reason x`", "with the operation `recover-accept`"),
-        ("run `nyl force-unlock -e dev --unit a 1`", "with the operation `force-unlock`"),
-        ("run `nyl state forget -e dev --unit a --claims`", "with the operation `state-forget-claims`"),
-        ("review a new plan from `nyl plan -e dev` and pass it to --plan", "workflow to plan again"),
-        ("run `nyl teardown -e dev --all`", "uses the nyl action with `command: teardown`"),
-        ("it needs --allow-teardown and --approve a=sha256:1, too", "it needs an approval, too"),
-        ("run `nyl plan -e dev`", "run `nyl plan -e dev`"),
+        (
+            execution_step("dev", "a", PLAN_APPROVAL, "sha256:1"),
+            f"run {link('nyl-approve')} with `environment: dev`, `digests: a=sha256:1`",
+        ),
+        (Sentence(run("reconcile", allow_teardown=True), " now"), "with `environment: dev`, `teardown: true` now"),
+        (
+            Sentence(run("recover", unit="a", retry=True), " and ", command("reconcile", "dev")),
+            f"`operation: recover`, `environment: dev`, `unit: a`, `reason: <text>` and {link('nyl-reconcile')}",
+        ),
+        (Sentence(run("reconcile"), ", which recovers it"), f"run {link('nyl-reconcile')}, which recovers it"),
+        (run("recover", unit="a", abandon_teardown=True), "`nyl recover -e dev --unit a --abandon-teardown`"),
+        (
+            run("recover", unit="a", accept="1", reason="x"),
+            "`operation: recover-accept`, `environment: dev`, `unit: a`, `id: 1`",
+        ),
+        (run("force-unlock", "1", unit="a"), "`operation: force-unlock`, `environment: dev`, `unit: a`, `id: 1`"),
+        (run("state forget", unit="a", claims=True), "`operation: state-forget-claims`"),
+        (new_plan_fix("dev"), f"run {link('nyl-reconcile')} to plan again"),
+        (run("teardown", all=True), "nyl action with `command: teardown`, `environment: dev`, `args: --all`"),
+        (leaver("a").detail, "needs an approval"),
+        (run("plan"), "run `nyl plan -e dev`"),
     ],
 )
 def test_a_workflow_run_links_to_the_workflow_that_continues(fix: str, expected: str) -> None:
@@ -170,6 +191,13 @@ def test_a_workflow_run_links_to_the_workflow_that_continues(fix: str, expected:
     text = comment_text(reconciled(unit("a", Result.AWAITING_APPROVAL), diagnostics=(diagnostic,)), CONTEXT)
     assert expected in text
     assert not re.search("nyl (reconcile|teardown|recover)|--approve|--allow", text.replace(expected, ""))
+
+
+def test_a_workflow_run_keeps_the_words_of_tools_and_people() -> None:
+    words = "run `eksctl upgrade --approve` or `nyl reconcile -e dev --allow-teardown`"
+    diagnostic = replace(warning(message=words), fix=Sentence(words, ", then ", run("reconcile")))
+    failed = unit("a", Result.FAILED, detail=Clauses(words))
+    assert comment_text(reconciled(failed, diagnostics=(diagnostic,)), CONTEXT).count(words) == 3
 
 
 @given(st.lists(st.sampled_from(["```", "@me", "</details>", "#1", "\n", " ", "x", "<!--"]), max_size=6).map("".join))
