@@ -8,7 +8,14 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.default_environment import only_environment
-from nyl.cli.shared.options import local_option, output_option, revision_option, selection_options, status_report_option
+from nyl.cli.shared.options import (
+    local_option,
+    output_option,
+    revision_option,
+    selection_options,
+    status_report_option,
+    works_locally,
+)
 from nyl.core.structs import replace
 
 if TYPE_CHECKING:
@@ -52,7 +59,8 @@ def command(
         from nyl.report.terminal_layout import terminal_chunks, terminal_overview
 
         layout = terminal_overview if selected.is_empty else terminal_chunks
-        view = replace(view, on_terminal=layout, summary=partial(status_summary, shows_units=not selected.is_empty))
+        summary = partial(status_summary, shows_units=not selected.is_empty, local=works_locally())
+        view = replace(view, on_terminal=layout, summary=summary)
     has_page = any(target.form is TargetForm.HTML for target in targets)
     request = StatusRequest(selected, revision, has_page, with_authors=has_page or view.is_interactive)
     return run_operation(lambda workspace: status(workspace, request), ReportKind.STATUS, view)

@@ -71,7 +71,12 @@ class CommandLine:
         if self.environment:
             words += ["-e", self.environment]
         for option, value in self.options:
-            words.append(f"--{option}" if value is None else f"--{option} {value}")
+            if value is None:
+                words.append(f"--{option}")
+            elif (self.name, option) == ("promote", "path"):  # a positional argument, but an input in workflows
+                words.append(value)
+            else:
+                words.append(f"--{option} {value}")
         if self.argument:
             words.append(self.argument)
         return " ".join(words)
@@ -106,6 +111,14 @@ class CommandLine:
 def command(name: str, environment: str = "", /, **options: str | bool | Sequence[str] | None) -> CommandLine:
     """Return a command, such as `command("recover", "dev", unit="db", retry=True)`."""
     return CommandLine(name, environment).with_options(**options)
+
+
+def parse_command(line: str) -> CommandLine:
+    """Parse a documented command, such as `nyl resume -e dev --unit db`. Its values must not contain ` --`."""
+    head, *options = line.removeprefix("nyl ").split(" --")
+    name, _, environment = head.partition(" -e ")
+    pairs = (option.partition(" ") for option in options)
+    return CommandLine(name, environment, tuple((option, value or None) for option, _, value in pairs))
 
 
 def clauses_of(text: object) -> tuple[object, ...]:

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.github.client import Asked, GitHub
 
 _T = TypeVar("_T")
@@ -116,7 +117,9 @@ class SettingsReader:
         # Only the text tells these 404 responses from the one for a missing permission.
         if "404 Branch not found" in found.message:
             message = f"Cannot read the classic protection of branches that do not exist yet in {self._name}."
-            return Unread(message, "push the project and run `nyl state init --all`, then check again")
+            return Unread(
+                message, Sentence("push the project and run ", command("state init", all=True), ", then check again")
+            )
         return [] if "404 Branch not protected" in found.message else found
 
     def exempts_deploy_keys(self, ruleset: int) -> bool | Unread:

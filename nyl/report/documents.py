@@ -157,7 +157,8 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
     if kind is ReportKind.RECONCILE:
         document["driftRepaired"] = list(section.drift_repaired)
     if section.promotions:
-        document["promotions"] = plain_data(section.promotions)
+        paths = [replace(path, command=path.command.strip("`")) for path in section.promotions]
+        document["promotions"] = plain_data(paths)
     if section.worktree_source is not None:
         document["worktreeSource"] = dict(section.worktree_source)
     return document

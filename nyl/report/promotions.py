@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from nyl.core.clock import Instant
+from nyl.core.sentences import command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Facts, PromotionStatus, Report
 from nyl.report.facts import SHORT_ID_LENGTH, commit_text, person, time_text
@@ -42,7 +43,7 @@ def promotion_text(report: Report) -> str:
         )
     head += "".join(f"  {f'{name}:':10} {one_line(value)}\n" for name, value in fields.items())
     changes = "".join(f"{_diff_line(line, facts)}\n" for line in promotion_diff(section))
-    hint = f"Run `nyl reconcile -e {section.environment}` to deploy it.\n" if outcome == "promoted" else ""
+    hint = f"Run {command('reconcile', section.environment)} to deploy it.\n" if outcome == "promoted" else ""
     return "\n".join(filter(None, (head, changes, evidence_table(record, facts).text, hint)))
 
 
@@ -160,7 +161,7 @@ def promotion_lines(status: PromotionStatus, facts: Facts | None) -> Iterator[st
     if status.waiting:
         yield clipped(f"  Waiting:    {commit_text(status.waiting.source_commit, facts)}")
         yield from wrapped(enumerated(status.waiting.waits_for, 5), _HANGING, _HANGING)
-    for sentence in filter(None, (status.detail, *status.warnings, status.command and f"Run `{status.command}`.")):
+    for sentence in filter(None, (status.detail, *status.warnings, status.command and f"Run {status.command}.")):
         yield from wrapped(sentence, "  ", "    ")
 
 
@@ -187,7 +188,7 @@ def _next_steps(status: PromotionStatus) -> Iterator[str]:
         yield f"{status.ready.source_commit[:12]} is ready"
     yield from (warning.rstrip(".") for warning in status.warnings)
     if status.command:
-        yield f"run `{status.command}`"
+        yield f"run {status.command}"
     if status.waiting:
         yield f"{status.waiting.source_commit[:12]} is waiting: {enumerated(status.waiting.waits_for, 5)}"
     if status.detail:

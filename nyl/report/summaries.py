@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import CommandLine
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
@@ -59,7 +60,7 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
         if _SUPERSEDED in words:
             return _summary(headline, "yellow", "Run `git pull`, then plan again.", alert)
         if set(words) <= {"unchanged", *_STUCK}:
-            advice = f"Run `nyl status {_selected(sections)}` to see how to continue."
+            advice = f"Run {_inspect('status', sections, local='--local' in options)} to see how to continue."
             return _summary(headline, "yellow", advice, alert)
     if command is None:
         return _summary(headline, None, "Merge the branch to apply it.", alert)
@@ -76,7 +77,7 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
     return _summary(headline, None, "To approve and apply it, run:", alert) + f"  {continued}\n"
 
 
-def result_summary(report: Report) -> str:
+def result_summary(report: Report, *, local: bool = False) -> str:
     """Count the results of a reconcile, teardown or verification."""
     sections = report.environments
     words = [_result(unit) for section in sections for unit in section.units]
@@ -90,7 +91,7 @@ def result_summary(report: Report) -> str:
     if not words:
         return ""
     unfinished = [section for section in sections if section.exit is not Exit.OK] or sections
-    advice = f"Run `nyl status {_selected(unfinished)}` to see what remains."
+    advice = f"Run {_inspect('status', unfinished, local=local)} to see what remains."
     if any(section.diagnostics for section in unfinished):
         advice = "To continue, follow each `fix` above."
     outcome = "found problems" if report.kind is ReportKind.VERIFY else "incomplete"
@@ -98,7 +99,7 @@ def result_summary(report: Report) -> str:
     return _summary(f"{operation} {outcome}: {counts_text(words)}.", color, advice)
 
 
-def status_summary(report: Report, *, shows_units: bool) -> str:
+def status_summary(report: Report, *, shows_units: bool, local: bool = False) -> str:
     """Say whether work remains, and which command shows it."""
     sections = report.environments
     words = [state_word(unit) for section in sections for unit in section.units]
@@ -113,9 +114,10 @@ def status_summary(report: Report, *, shows_units: bool) -> str:
     if any(section.diagnostics for section in unfinished if section not in ready or section.exit is not Exit.WAITING):
         advice = "To continue, follow each `fix` above."
     elif ready or shows_units:
-        advice = f"Run `nyl plan {_selected((ready or unfinished)[:_NAMED_ENVIRONMENTS])}` to see what would change."
+        plan = _inspect("plan", (ready or unfinished)[:_NAMED_ENVIRONMENTS], local=local)
+        advice = f"Run {plan} to see what would change."
     else:
-        advice = f"Run `nyl status {_selected(unfinished[:_NAMED_ENVIRONMENTS])}` to see the units."
+        advice = f"Run {_inspect('status', unfinished[:_NAMED_ENVIRONMENTS], local=local)} to see the units."
     names = enumerated((section.environment for section in unfinished), _NAMED_ENVIRONMENTS)
     return _summary(f"Units: {counts_text(words)}." if shows_units else f"Not current: {names}.", None, advice)
 
@@ -147,12 +149,12 @@ def _destructions(unit: UnitReport) -> list[str]:
 
 
 def _promotion_note(section: EnvironmentReport, options: Sequence[str]) -> list[str]:
-    name, local = section.environment, " --local" if "--local" in options else ""
+    name = section.environment
     if section.bypasses_promotion:
         note = f"{name} follows a promotion. Applying this plan bypasses it until the next reconcile."
     elif section.promoted_instead_of_head:
-        command = f"nyl plan -e {name} --source HEAD{local}"
-        note = f"{name} runs the promoted commit, not HEAD. To preview HEAD, run `{command}`."
+        plan = CommandLine("plan", name).with_options(source="HEAD", local="--local" in options)
+        note = f"{name} runs the promoted commit, not HEAD. To preview HEAD, run {plan}."
     else:
         return []
     return [*wrapped(note), ""]
@@ -186,6 +188,10 @@ def _result(unit: UnitReport) -> str:
 
 def _selected(sections: Sequence[EnvironmentReport]) -> str:
     return " ".join(f"-e {section.environment}" for section in sections)
+
+
+def _inspect(name: str, sections: Sequence[EnvironmentReport], *, local: bool) -> CommandLine:
+    return CommandLine(name, " -e ".join(section.environment for section in sections)).with_options(local=local)
 
 
 def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterator[str]:

@@ -18,7 +18,6 @@ from nyl.cli.shared.output import (
     diagnose,
     emit,
     local_diagnostics,
-    local_fix,
     local_report,
 )
 from nyl.cli.shared.surroundings import Surroundings, surroundings
@@ -135,7 +134,7 @@ def run_operation(
         from nyl.report.summaries import result_summary
         from nyl.report.terminal_layout import terminal_chunks
 
-        view = replace(view, on_terminal=terminal_chunks, summary=result_summary)
+        view = replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
     code = emit(
         report,
         view.form,
@@ -149,7 +148,7 @@ def run_operation(
     if view.is_interactive and view.summary is not None:
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
             if summary := view.summary(report):
-                view.write(f"\n{local_fix(summary) if works_locally() else summary}")
+                view.write(f"\n{summary}")
     return code
 
 

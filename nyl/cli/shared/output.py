@@ -6,7 +6,6 @@ a report in the format that it requested.
 
 import errno
 import os
-import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
@@ -22,6 +21,7 @@ from nyl.cli.streams import write_err, write_out
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit, worst
+from nyl.core.sentences import Sentence, command, map_commands
 from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.engine.model.results import Report, ReportKind
@@ -47,10 +47,12 @@ _USER_FIXABLE = frozenset(
         errno.EROFS,
     }
 )
-_WITH_OPTION = (
-    "reconcile|plan|status|verify|teardown|hold|resume|recover|history|get|lease|state (?:init|show|check|forget)"
+LOCAL_COMMANDS = frozenset(
+    {"reconcile", "plan", "status", "verify", "teardown", "hold", "resume", "recover", "history", "force-unlock"}
+    | {"get units", "get output", "get states", "get promotions", "lease show", "lease break"}
+    | {"state init", "state show", "state check", "state forget"}
 )
-_COMMAND = re.compile(rf"`nyl (?:{_WITH_OPTION})\b[^`]*`")
+"""The commands in fixes that take --local."""
 SUMMARY_LIMIT = 1_000_000
 """In bytes. GitHub allows 1 MiB per step; the rest is reserved for the step's other output."""
 _KINDS = {
@@ -179,7 +181,7 @@ def diagnose(error: BaseException, arguments: Sequence[str] = ()) -> tuple[Diagn
 
 def local_fix(fix: str) -> str:
     """Add --local to each command in a fix that supports it."""
-    return _COMMAND.sub(lambda match: match[0] if "--local" in match[0] else f"{match[0][:-1]} --local`", fix)
+    return map_commands(fix, lambda line: line.with_options(local=line.name in LOCAL_COMMANDS))
 
 
 def local_diagnostics(diagnostics: Sequence[Diagnostic]) -> tuple[Diagnostic, ...]:
@@ -306,8 +308,11 @@ def _internal(error: BaseException) -> Diagnostic:
     return Diagnostic(
         Code.INTERNAL,
         f"Unexpected internal error: {summary}; {where}.",
-        "report this bug with the traceback and the command; `nyl status` shows the recorded results, and it is"
-        " safe to run the command again",
+        Sentence(
+            "report this bug with the traceback and the command; ",
+            command("status"),
+            " shows the recorded results, and it is safe to run the command again",
+        ),
     )
 
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.process.cancellation import Job
-from nyl.core.sentences import Clauses, Sentence
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
 from nyl.engine.model.results import Action, UnitReport
@@ -160,7 +160,12 @@ def credential_warnings(
             yield Diagnostic(
                 Code.CREDENTIALS_MISSING,
                 f"unit {name} cannot run here: {missing}",
-                f"{remedy(missing, FailureCategory.CREDENTIALS)} where `nyl reconcile -e {prepared.name}` runs",
+                Sentence(
+                    remedy(missing, FailureCategory.CREDENTIALS),
+                    " where ",
+                    command("reconcile", prepared.name),
+                    " runs",
+                ),
                 Severity.WARNING,
                 prepared.name,
                 name,
@@ -265,7 +270,7 @@ def check_plan_cancelled(workspace: Workspace, environment: str) -> None:
         raise NylError(
             Code.RUN_CANCELLED,
             f"The plan of {environment} was cancelled.",
-            f"run `nyl plan -e {environment}` again",
+            Sentence("run ", command("plan", environment), " again"),
             environment=environment,
         )
 
@@ -358,7 +363,7 @@ def _failure(environment: str, unit: str, failed: Failed) -> Diagnostic:
         return Diagnostic(
             Code.PLAN_FAILED,
             Sentence(f"unit {unit} cannot be planned here: ", failed.message),
-            f"{step}, then run `nyl plan -e {environment}` again",
+            Sentence(step, ", then run ", command("plan", environment), " again"),
             Severity.WARNING,
             environment,
             unit,
@@ -366,7 +371,7 @@ def _failure(environment: str, unit: str, failed: Failed) -> Diagnostic:
     return Diagnostic(
         Code.PLAN_FAILED,
         Sentence(f"unit {unit} could not be planned: ", failed.message),
-        f"{step}, then run `nyl plan -e {environment}` again; no unit was executed",
+        Sentence(step, ", then run ", command("plan", environment), " again; no unit was executed"),
         Severity.ERROR,
         environment,
         unit,

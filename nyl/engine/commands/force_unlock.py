@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import with_article
 from nyl.engine.commands.exec import ToolOutcome, run_unit_tool
 from nyl.engine.model.requests import no_such_unit
@@ -45,7 +46,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     unlock_arguments = getattr(driver, "unlock_arguments", None)
     if unlock_arguments is None:
         message = f"Unit {name} of {environment} is {with_article(document.unit.kind)}, which has no state lock."
-        fix = f"to remove the environment's lease, use `nyl lease break -e {environment}`"
+        fix = Sentence("to remove the environment's lease, use ", command("lease break", environment))
         raise NylError(Code.EXEC_REFUSED, message, fix, environment=environment, unit=name)
     units = RecordedUnits(workspace, environment, store.access.repository)
     recorded = units.read((document,))[name]
@@ -68,7 +69,9 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
         raise NylError(
             Code.RUN_CANCELLED if outcome.cancelled else Code.EXEC_FAILED,
             f"Lock {lock_id} of unit {name} was not removed: {outcome.problem}.",
-            f"check the output above; if the lock is gone or has another ID, run `nyl reconcile -e {environment}`",
+            Sentence(
+                "check the output above; if the lock is gone or has another ID, run ", command("reconcile", environment)
+            ),
             environment=environment,
             unit=name,
         )
@@ -81,7 +84,7 @@ def _last_started(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     runs = (snapshot.runs[run] for run in sorted(snapshot.runs, reverse=True))
     document = next((run.desired[unit] for run in runs if unit in run.desired), snapshot.desired.get(unit))
     if document is None or document.unit.uid is None:
-        fix = f"run `nyl reconcile -e {snapshot.environment}` first, which records the unit's backend"
+        fix = Sentence("run ", command("reconcile", snapshot.environment), " first, which records the unit's backend")
         raise no_such_unit(snapshot.environment, unit, snapshot.desired, fix)
     return document
 
@@ -97,8 +100,11 @@ def _check_idle(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> Non
         raise NylError(
             Code.LEASE_HELD,
             f"Run {holder.run} by {holder.runner} is running unit {unit}, so the lock may be in use.",
-            f"wait for that run to finish; if its runner is gone, run `nyl lease break -e {environment} --reason "
-            "<text>`, then this command again",
+            Sentence(
+                "wait for that run to finish; if its runner is gone, run ",
+                command("lease break", environment, reason=REASON),
+                ", then this command again",
+            ),
             environment=environment,
             unit=unit,
         )

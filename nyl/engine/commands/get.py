@@ -11,6 +11,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.text import did_you_mean
 from nyl.engine.commands.state import recorded_state
 from nyl.engine.model.references import Reference, UnitGraph, dependency_order, find_references, unit_edges
@@ -403,7 +404,7 @@ def _value(
         Diagnostic(
             Code.VALUE_UNRESOLVED,
             f"Using the last recorded value of {reference}: {production.reason}.",
-            f"run `nyl reconcile -e {environment}` to bring it up to date",
+            Sentence("run ", command("reconcile", environment), " to bring it up to date"),
             Severity.WARNING,
             environment,
             unit,
@@ -416,7 +417,7 @@ def _unrecorded_unit(environment: str, unit: str, known: Iterable[str], part: st
     return NylError(
         Code.UNIT_UNKNOWN,
         f"The state of {environment} has no {part + ' document' if part else 'record'} of unit {unit}.",
-        did_you_mean(unit, {*known} - {unit}, f"list the units with `nyl get units -e {environment}`"),
+        did_you_mean(unit, {*known} - {unit}, Sentence("list the units with ", command("get units", environment))),
         environment=environment,
     )
 
@@ -445,7 +446,7 @@ def _unresolved(environment: str, reference: Reference, production: Unavailable)
     return NylError(
         Code.VALUE_UNRESOLVED,
         f"Cannot resolve {reference}: {production.reason}.",
-        f"run `nyl reconcile -e {environment}`; --allow-stale prints the last recorded value",
+        Sentence("run ", command("reconcile", environment), "; --allow-stale prints the last recorded value"),
         environment=environment,
         unit=reference.producer.unit,
     )

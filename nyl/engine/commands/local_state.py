@@ -9,6 +9,7 @@ from msgspec import Struct
 import nyl
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
@@ -207,8 +208,13 @@ def _conflict_warning(environment: str, unit: str, review: str) -> Diagnostic:
         Code.RUN_SUPERSEDED,
         f"unit {unit} of {environment} has both a local and a remote result; the import keeps only one, and never "
         "replaces a result that the remote state has recorded",
-        f"review the local result with `{review}` and check the unit's resources; if the unit must not run "
-        f"again, run `nyl recover -e {environment}`, then `nyl hold -e {environment} --unit {unit}`",
+        Sentence(
+            f"review the local result with `{review}` and check the unit's resources; if the unit must not run ",
+            "again, run ",
+            command("recover", environment),
+            ", then ",
+            command("hold", environment, unit=unit),
+        ),
         Severity.WARNING,
         environment,
         unit,
@@ -266,7 +272,7 @@ def _import_warnings(environment: str, published: Published) -> tuple[Diagnostic
             Code.RUN_UNIMPORTED,
             f"run {run} of {environment} stopped without a transition commit; its checkpoints were published but not "
             "imported",
-            f"import them with `nyl reconcile -e {environment}` or `nyl recover -e {environment}`",
+            Sentence("import them with ", command("reconcile", environment), " or ", command("recover", environment)),
             Severity.WARNING,
             environment,
         )
@@ -297,8 +303,11 @@ def _effect_warnings(environment: str, dropped: Dropped) -> tuple[Diagnostic, ..
             Code.STATE_UNPUBLISHED,
             f"the state of {environment} has no record of the changes that local runs made to "
             f"{', '.join(dropped.units)}",
-            f"review the discarded commits with `git log {dropped.kept}`; if a unit must not run again, hold it with "
-            f"`nyl hold -e {environment} --unit <unit>`",
+            Sentence(
+                f"review the discarded commits with `git log {dropped.kept}`; if a unit must not run again, hold it "
+                "with ",
+                command("hold", environment, unit="<unit>"),
+            ),
             Severity.WARNING,
             environment,
         ),

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import Selection, SourceChoice, no_such_unit
 from nyl.engine.model.results import Report
@@ -91,7 +92,9 @@ def rename_environment(workspace: Workspace, operation: StateOperation, old: str
         cause = error.diagnostic
         if cause.code not in (Code.LEASE_BROKEN, Code.RUN_UNIMPORTED) or cause.environment != old:
             raise
-        fix = f"check out a revision that declares {old} and run `nyl recover -e {old}`, then repeat the rename"
+        fix = Sentence(
+            f"check out a revision that declares {old} and run ", command("recover", old), ", then repeat the rename"
+        )
         raise NylError(cause.code, cause.message, fix, environment=old) from error
 
 
@@ -221,7 +224,9 @@ def _check_no_evidence(snapshot: StateSnapshot, units: Collection[str]) -> None:
             raise NylError(
                 Code.MOVE_INVALID,
                 f"Unit {unit} of {name} is uncertain and has a checkpoint that the move would lose.",
-                f"resolve it with `nyl recover -e {name} --unit {unit}` from a revision that declares {name}",
+                Sentence(
+                    "resolve it with ", command("recover", name, unit=unit), f" from a revision that declares {name}"
+                ),
                 environment=name,
                 unit=unit,
             )
@@ -331,7 +336,7 @@ class _UnitMove(Struct, frozen=True):
         select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
         wanted, recorded = self.declared[new].get(unit.name), target.desired.get(unit.name)
         if unit.uid is None or is_permitted(document):
-            return "it is not deployed, or is being torn down", f"check `nyl status -e {old}`"
+            return "it is not deployed, or is being torn down", Sentence("check ", command("status", old))
         if unit.name in self.declared[old]:
             return f"{old} still selects it ({self.declared[old][unit.name].location})", select
         if wanted is None:
@@ -341,8 +346,11 @@ class _UnitMove(Struct, frozen=True):
         if recorded and recorded.unit.uid != unit.uid and not is_replaceable(recorded, target.observed.get(unit.name)):
             return (
                 f"a unit of that name has already run in {new}",
-                f"if both manage the same resources, reconcile {old} without --allow-teardown and run `nyl state "
-                f"forget -e {old} --unit {unit.name}`; otherwise rename one with `spec.movedFrom` first",
+                Sentence(
+                    f"if both manage the same resources, reconcile {old} without --allow-teardown and run ",
+                    command("state forget", old, unit=unit.name),
+                    "; otherwise rename one with `spec.movedFrom` first",
+                ),
             )
         return None
 

@@ -298,7 +298,7 @@ class Previews(Struct):
 
         self._update(name, plan_error=failed.full_message)
         message = Sentence(f"unit {name} could not be previewed: ", failed.message)
-        fix = f"{remedy(failed.message, failed.category)}, or reconcile the unit's producers and plan again"
+        fix = Sentence(remedy(failed.message, failed.category), ", or reconcile the unit's producers and plan again")
         self.warnings.append(
             Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, self.survey.prepared.name, name)
         )

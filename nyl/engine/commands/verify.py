@@ -10,6 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.verify_reports import (
     DriftedUnit,
@@ -271,7 +272,7 @@ def _cancelled(environment: str) -> NylError:
     return NylError(
         Code.RUN_CANCELLED,
         f"The verification of {environment} was cancelled; no findings were recorded.",
-        f"run `nyl verify -e {environment}` again",
+        Sentence("run ", command("verify", environment), " again"),
         environment=environment,
     )
 

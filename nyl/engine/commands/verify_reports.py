@@ -201,7 +201,7 @@ def unconfirmed_drift_warning(environment: str, row: UnitReport, drift: str) -> 
     return Diagnostic(
         Code.VERIFY_DRIFT,
         f"unit {row.unit} still has recorded drift{detail}; it was not checked again because {cause}",
-        f"run `nyl status -e {environment}` to see how to repair the unit",
+        Sentence("run ", command("status", environment), " to see how to repair the unit"),
         Severity.WARNING,
         environment,
         row.unit,
@@ -254,7 +254,7 @@ def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:
     return Diagnostic(
         Code.VERIFY_FAILED,
         f"unit {unit} could not be verified: {why}",
-        f"{remedy(why)}, then run `nyl verify -e {environment}` again; the unit's state is unchanged",
+        Sentence(remedy(why), ", then run ", command("verify", environment), " again; the unit's state is unchanged"),
         Severity.ERROR,
         environment,
         unit,

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.core.text import did_you_mean, suggest
 from nyl.engine.model.references import cycle_of, dependency_order
 from nyl.git.config import Identity
@@ -277,14 +278,14 @@ def check_unit_names(environment: str, named: Iterable[str], known: Iterable[str
             raise NylError(
                 Code.UNIT_UNKNOWN,
                 f"Unit {unit} was not found in environment {environment}.",
-                did_you_mean(unit, names, f"run `nyl get units -e {environment}` to list the units"),
+                did_you_mean(unit, names, Sentence("run ", command("get units", environment), " to list the units")),
                 environment=environment,
             )
 
 
 def no_such_unit(environment: str, unit: str, known: Iterable[str], otherwise: str | None = None) -> NylError:
     """Build NYL-UNIT-UNKNOWN. `otherwise` is the fix to show if no known unit has a similar name."""
-    listed = f"run `nyl status -e {environment}` to list the recorded units"
+    listed = Sentence("run ", command("status", environment), " to list the recorded units")
     return NylError(
         Code.UNIT_UNKNOWN,
         f"Unit {unit} was not found in the state of {environment}.",

@@ -230,7 +230,7 @@ class PromotionStatus(Struct, frozen=True):
     detail: str = ""
     """Why no state is listed, for example because the source is unreadable."""
     command: str = ""
-    """The command that promotes `ready`, or else applies `record`."""
+    """The command that promotes `ready`, or else applies `record`. It is a `Sentence`, so it has backticks."""
     warnings: tuple[str, ...] = ()
     """Reasons to review `command` first. They contain no values."""
 

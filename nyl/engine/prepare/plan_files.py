@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import CommandLine, Sentence
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
@@ -43,8 +44,8 @@ class _ShownDocument(Struct, frozen=True):
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
     """Return each environment's plan. Raises NYL-USAGE unless the file has this project's plans for all of them."""
     names = tuple(environments)
-    options = " ".join(f"-e {name}" for name in names)
-    fix = f"create the file in this project with `nyl plan {options} --preview -o json`"
+    plan = CommandLine("plan", " -e ".join(names), argument="-o json").with_options(preview=True)
+    fix = Sentence("create the file in this project with ", plan)
     invalid = partial(_invalid, file, fix=fix)
     document, digest = _decode(file, _Document, fix)
     sections = document.environments

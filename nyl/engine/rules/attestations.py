@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from msgspec import Struct
 
 from nyl.core.clock import Instant
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus
 from nyl.engine.rules.attempts import declared_producers
@@ -185,8 +186,8 @@ def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
 
 def driver_retest_commands(environment: str, unit: str) -> str:
     """Name the commands that make a unit's driver report its attestations again."""
-    reapply = f"nyl reconcile -e {environment} --unit {unit} --reapply --reason TEXT"
-    return f"`nyl verify -e {environment}`, or `{reapply}` if only an execution reports it"
+    reapply = command("reconcile", environment, unit=unit, reapply=True, reason="TEXT")
+    return Sentence(command("verify", environment), ", or ", reapply, " if only an execution reports it")
 
 
 def pending_clause(report: AttestationReport) -> str:
@@ -212,10 +213,11 @@ def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: 
     option = f"-e {producer.environment or environment}"
     repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
     if report.external:
-        command = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
-        return f"{repair}record a pass with `{command}`"
-    retest = f"{repair}record a pass with {driver_retest_commands(producer.environment or environment, producer.unit)}"
-    return f"{retest} ({advice})" if (advice := rerun_advice(str(producer), report)) else retest
+        attest = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
+        return f"{repair}record a pass with `{attest}`"
+    retest = driver_retest_commands(producer.environment or environment, producer.unit)
+    advice = rerun_advice(str(producer), report)
+    return Sentence(f"{repair}record a pass with ", retest, advice and f" ({advice})")
 
 
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:

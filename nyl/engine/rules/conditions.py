@@ -64,7 +64,7 @@ def failed_attestations(
             yield Diagnostic(
                 Code.ATTESTATION_FAILED,
                 f"attestation {report.name} of {subject} failed" + (f": {report.reason}" if report.reason else ""),
-                f"deploy a corrected version, or fix the cause and run {retest}",
+                Sentence("deploy a corrected version, or fix the cause and run ", retest),
                 Severity.ERROR if (unit, report.name) in verified else Severity.WARNING,
                 environment,
                 unit,

@@ -11,6 +11,7 @@ from msgspec import Struct, field
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.execution_key import defines_field
@@ -167,8 +168,10 @@ class RecordedKinds(Struct, frozen=True):
             raise NylError(
                 Code.KIND_UNKNOWN,
                 f"Cannot tear down unit {unit.name}: {missing_driver_message(unit.kind, unit.api_version)}.",
-                f"{INSTALL_DRIVER}; or, to keep its resources, remove its declaration, reconcile, and run `nyl state "
-                f"forget -e {unit.environment} --unit {unit.name}`",
+                Sentence(
+                    f"{INSTALL_DRIVER}; or, to keep its resources, remove its declaration, reconcile, and run ",
+                    command("state forget", unit.environment, unit=unit.name),
+                ),
                 environment=unit.environment,
                 unit=unit.name,
             )

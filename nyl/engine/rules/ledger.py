@@ -11,6 +11,7 @@ from typing import TypeVar
 from msgspec import Struct, field
 
 from nyl.core.diagnostics import Problems
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import has_attempt, inherit_attempts, predates_empty_secret_check, without_void_attempts
 from nyl.engine.rules.attestations import Dependencies, UnitAttestations
@@ -368,8 +369,12 @@ def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment
         if other_new == new and other_old != old:
             return (
                 f"the state of {environment} also records {other_old}, which may be the same unit",
-                f"set `spec.movedFrom` to only one of them, run `nyl reconcile -e {environment}` without "
-                f"--allow-teardown, and drop the other with `nyl state forget -e {environment} --unit <name>`",
+                Sentence(
+                    "set `spec.movedFrom` to only one of them, run ",
+                    command("reconcile", environment),
+                    " without --allow-teardown, and drop the other with ",
+                    command("state forget", environment, unit="<name>"),
+                ),
             )
     return None
 
@@ -377,20 +382,23 @@ def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment
 def _conflict(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> tuple[str, str] | None:
     """Return the problem that prevents a rename, and its fix."""
     old = previous.unit
-    target = f"-e {old.environment} --unit {old.name}"
-    forget = (
-        f"remove `spec.movedFrom`, run `nyl reconcile -e {old.environment}` without --allow-teardown, and drop "
-        f"{old.name} with `nyl state forget {target}`, which keeps its resources"
+    forget = Sentence(
+        "remove `spec.movedFrom`, run ",
+        command("reconcile", old.environment),
+        f" without --allow-teardown, and drop {old.name} with ",
+        command("state forget", old.environment, unit=old.name),
+        ", which keeps its resources",
     )
     if is_permitted(previous):
+        finish = command("teardown", old.environment, unit=old.name)
         return (
             f"the teardown of {old.name} has been requested or started",
-            f"to keep the unit, run {abandon_command(old)}; or finish the teardown with `nyl teardown {target}`",
+            Sentence("to keep the unit, run ", abandon_command(old), "; or finish the teardown with ", finish),
         )
     if old.uid is not None and (old.api_version, old.kind) != (unit.api_version, unit.kind):
         return (
             f"{old.name} has kind {old.kind} ({old.api_version}), not {unit.kind} ({unit.api_version})",
-            f"keep kind {old.kind} for the rename; or {forget}",
+            Sentence(f"keep kind {old.kind} for the rename; or ", forget),
         )
     if occupied:
         return f"the state of {old.environment} records both, and {unit.name} has already run", forget

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.project.resources import Enforcement
@@ -38,7 +39,9 @@ def plan_diagnostics(
 ) -> Iterator[Diagnostic]:
     """Report a plan's denial and warnings. A provisional plan has only warnings, because the real one is checked."""
     if not is_provisional and (denied := denial(results)):
-        fix = f"{remedy(denied.message, denied.category)}, then run `nyl plan -e {environment}` again"
+        fix: str = Sentence(
+            remedy(denied.message, denied.category), ", then run ", command("plan", environment), " again"
+        )
         if is_teardown:
             fix = "keep the unit in source; to tear it down, change the policy in a separate commit first"
         message = f"unit {unit} cannot be {'torn down' if is_teardown else 'applied'}: {denied.message}"
@@ -48,7 +51,9 @@ def plan_diagnostics(
         yield _warning(environment, unit, f"{failed} failed on the preview of unit {unit}", fix)
     for each in results:
         if each.result is PolicyOutcome.SKIPPED:
-            fix = f"{remedy(each.output, FailureCategory.CREDENTIALS)}, then run `nyl plan -e {environment}` again"
+            fix = Sentence(
+                remedy(each.output, FailureCategory.CREDENTIALS), ", then run ", command("plan", environment), " again"
+            )
             yield _warning(environment, unit, f"policy {each.name} was skipped for unit {unit}: {each.output}", fix)
     yield from policy_warnings(environment, unit, results)
 

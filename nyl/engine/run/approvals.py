@@ -183,7 +183,9 @@ def check_approvable(
     for unit, digest in sorted(approvals.digests.items()):
         if unit not in known:
             why = f"environment {environment} has no such unit to execute or tear down"
-            fix = did_you_mean(unit, sorted(known), f"run `nyl get units -e {environment}` to list the units")
+            fix = did_you_mean(
+                unit, sorted(known), Sentence("run ", command("get units", environment), " to list the units")
+            )
             problems.append(_invalid(environment, unit, why, fix))
         elif digest is not None and not reports_digest(unit):
             why = "it does not produce a plan digest"

@@ -15,6 +15,7 @@ from msgspec import Struct
 from nyl.core.clock import Clock, Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
@@ -227,8 +228,8 @@ class EarlyEnd(Struct, frozen=True):
         if self.outcome.ended:
             causes = tuple(map(self._with_run_ref, causes))
         if self.saved is not None and self.saved.files:
-            fix = f"the lease may still be held; to release it, {self._import_fix}"
-            causes = tuple(replace(cause, fix=f"{cause.fix}; {fix}") for cause in causes)
+            fix = Sentence("the lease may still be held; to release it, ", self._import_fix)
+            causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
         if self.error is None:
             return causes
         return (
@@ -241,28 +242,30 @@ class EarlyEnd(Struct, frozen=True):
         ran = ", ".join(f"{name} ({self.outcome.ended[name].result})" for name in sorted(self.unrecorded))
         message = f"These units of {self.environment} ran, but their results could not be recorded: {ran}."
         if self.saved is None:
-            fix = (
-                "save this output, because the next run will mark these units uncertain; use "
-                f"`nyl lease show -e {self.environment}` to check whether this run's lease must be broken"
+            fix = Sentence(
+                "save this output, because the next run will mark these units uncertain; use ",
+                command("lease show", self.environment),
+                " to check whether this run's lease must be broken",
             )
         elif self.saved.files:
             message += f" They are saved in {' and '.join(map(str, self.saved.files))}."
-            fix = f"fix the error above, then {self._import_fix}"
+            fix = Sentence("fix the error above, then ", self._import_fix)
         else:
             message += (
                 f" They could not be saved in a file either, so here is its content:\n{self.saved.content.decode()}"
             )
-            fix = f"copy the JSON line to saved-run.json and fix the error above, then {self._import_fix}"
+            fix = Sentence("copy the JSON line to saved-run.json and fix the error above, then ", self._import_fix)
         return NylError(Code.RESULTS_UNRECORDED, message, fix, environment=self.environment)
 
     @property
     def _import_fix(self) -> str:
         assert self.saved is not None
-        recover, files = f"nyl recover -e {self.environment}", self.saved.files
-        anywhere = f"`{recover} --from-file {shlex.quote(str(files[-1])) if files else 'saved-run.json'}`"
+        recover = command("recover", self.environment)
+        files = self.saved.files
+        anywhere = recover.with_options(from_file=shlex.quote(str(files[-1])) if files else "saved-run.json")
         if self.saved.in_clone:
-            return f"run `{recover}` in this clone, or copy the file and run {anywhere} in any other"
-        return f"run {anywhere}"
+            return Sentence("run ", recover, " in this clone, or copy the file and run ", anywhere, " in any other")
+        return Sentence("run ", anywhere)
 
     def _with_run_ref(self, diagnostic: Diagnostic) -> Diagnostic:
         if diagnostic.code in _SELF_EXPLANATORY:
@@ -341,6 +344,6 @@ def _cancelled_error(environment: str) -> NylError:
     return NylError(
         Code.RUN_CANCELLED,
         f"The run of {environment} was cancelled; the results of finished units are kept on its run ref.",
-        f"run `nyl reconcile -e {environment}` to import its results",
+        Sentence("run ", command("reconcile", environment), " to import its results"),
         environment=environment,
     )

@@ -17,6 +17,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.ids import new_id
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import units_by_environment
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
@@ -338,7 +339,11 @@ def moved_too_often(environment: str, times: int) -> NylError:
     return NylError(
         Code.STATE_CONTENDED,
         f"Could not write the state of {environment}: another writer changed it during each of {times} attempts.",
-        f"find out who else writes to the state refs of {environment}, then run `nyl reconcile -e {environment}` again",
+        Sentence(
+            f"find out who else writes to the state refs of {environment}, then run ",
+            command("reconcile", environment),
+            " again",
+        ),
         environment=environment,
     )
 

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Problems, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.checkouts import as_checked
@@ -195,10 +196,12 @@ def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
     if similar.environment is None:
         has_run = ledger.provenance_of(new.name) is not None
         return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
-    fix = f"drop {old} and keep the resources with `nyl state forget -e {environment} --unit {old}`"
+    fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
     if new.name == old:
         move = f"nyl state move -e {similar.environment} --from-environment {environment} --unit {old}"
-        fix = f"if it has not run in {similar.environment} yet, move its receipt with `{move}`; otherwise {fix}"
+        fix = Sentence(
+            f"if it has not run in {similar.environment} yet, move its receipt with `{move}`; otherwise ", fix
+        )
     message = f"unit {old} is leaving {environment} and has the same teardown as {similar.address} ({new.location})"
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
 
@@ -209,9 +212,10 @@ def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run
     if has_run and dropped:
         fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
     elif has_run:
-        fix = (
-            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and keep "
-            f"the resources with `nyl state forget -e {environment} --unit {old}`"
+        fix = Sentence(
+            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and ",
+            "keep the resources with ",
+            command("state forget", environment, unit=old),
         )
     message = f"unit {old} is leaving {environment} and resembles unit {new.name} ({new.location})"
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)

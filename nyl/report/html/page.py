@@ -24,6 +24,7 @@ import nyl
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import Sentence, command, parse_command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import (
@@ -206,6 +207,7 @@ def _diagnostic_item(diagnostic: Diagnostic, environment: str) -> Item:
     code, unit = diagnostic.code, diagnostic.unit or ""
     documented, names = _catalog()[code.value], {"ENV": environment, "UNIT": unit}
     remedy = re.sub(r"\b(ENV|UNIT)\b", lambda match: names[match[0]] or match[0], documented["remedy"])
+    fix = Sentence(*_with_commands(remedy), " For the full message, run ", command("status", environment))
     status = _diagnostic_status(diagnostic)
     return Item(
         _tone_of(status),
@@ -213,9 +215,20 @@ def _diagnostic_item(diagnostic: Diagnostic, environment: str) -> Item:
         environment,
         unit,
         diagnostic.message if code in _SAFE_MESSAGES else documented["meaning"],
-        diagnostic.fix if code in _SAFE_FIXES else f"{remedy} For the full message, run {_status_command(environment)}",
+        diagnostic.fix if code in _SAFE_FIXES else fix,
         reference=f"{code.value} {diagnostic.location or ''}".strip(),
     )
+
+
+def _with_commands(remedy: str) -> Iterator[object]:
+    """Yield the parts of a remedy in the catalog, whose code spans may be commands."""
+    for index, text in enumerate(remedy.split("`")):
+        if index % 2 == 0:
+            yield text
+        elif text.startswith("nyl "):
+            yield parse_command(text)
+        else:
+            yield f"`{text}`"
 
 
 @cache
@@ -232,10 +245,6 @@ def _diagnostic_status(diagnostic: Diagnostic) -> str:
 def _tone_of(status: str) -> Tone:
     """Return the tone of a unit state, run result, attestation result or health."""
     return _TONES.get(status.lower(), Tone.IDLE)
-
-
-def _status_command(environment: str) -> str:
-    return f"`nyl status -e {environment}`" if environment else "`nyl status`"
 
 
 def _diagnostics(section: EnvironmentReport) -> Iterator[Item]:
@@ -268,7 +277,7 @@ def _holds(report: Report, section: EnvironmentReport) -> Iterator[Item]:
         if unit.verdict is UnitState.HELD:
             hold = holds.get((name, unit.unit)) or holds.get((name, unit.moved_from or ""))
             message = f"Held by {person(hold.by)} since {hold.at.iso()[:10]}" if hold else "The unit is held"
-            fix = f"lift the hold with `nyl resume -e {name} --unit {unit.unit}`"
+            fix = Sentence("lift the hold with ", command("resume", name, unit=unit.unit))
             yield Item(Tone.WARN, "held", name, unit.unit, message, fix, hold.reason if hold else "")
 
 
@@ -278,7 +287,7 @@ def _checks(section: EnvironmentReport) -> Iterator[Item]:
     for unit in section.units:
         yield from _attestations(section, unit.unit, unit.attestations, is_deployed=unit.receipt == "current")
         if unit.health and _tone_of(unit.health) in (Tone.BAD, Tone.WARN):
-            fix = f"check it again with `nyl verify -e {name}`"
+            fix = Sentence("check it again with ", command("verify", name))
             yield Item(_tone_of(unit.health), unit.health, name, unit.unit, "The unit is not healthy", fix)
 
 
@@ -291,14 +300,14 @@ def _attestations(
     scope = f"-e {environment}" + (f" --unit {unit}" if unit else "")
     for attestation in attestations:
         name, external = attestation.name, attestation.external or not unit
-        command = (
+        retest = (
             f"`nyl attest {scope} --name {name} {result}`" if external else driver_retest_commands(environment, unit)
         )
         if attestation.status is AttestationStatus.FAIL:
-            fix = f"deploy a fix, or record a new result with {command}"
+            fix = Sentence("deploy a fix, or record a new result with ", retest)
             yield Item(Tone.BAD, "fail", environment, unit, f"Attestation {name} failed", fix, attestation.reason)
         elif attestation.status is AttestationStatus.PENDING and is_deployed:
-            fix = f"once the check passes, run {command}" if external else f"run {command}"
+            fix = Sentence("once the check passes, run " if external else "run ", retest)
             yield Item(Tone.WAIT, "pending", environment, unit, f"Attestation {name} has no result", fix)
 
 
@@ -306,31 +315,34 @@ def _promotions(section: EnvironmentReport) -> Iterator[Item]:
     name = section.environment
     for promotion in section.promotions:
         for warning in promotion.warnings:
-            yield Item(Tone.WARN, "warning", name, "", warning, "review `nyl get promotions` before you deploy")
+            fix = Sentence("review ", command("get promotions"), " before you deploy")
+            yield Item(Tone.WARN, "warning", name, "", warning, fix)
         if promotion.record and not promotion.record.applied:
             message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
-            yield Item(Tone.WAIT, "promoted", name, "", message, f"run `nyl reconcile -e {name}`")
+            yield Item(Tone.WAIT, "promoted", name, "", message, Sentence("run ", command("reconcile", name)))
         if promotion.ready:
             commit = promotion.ready.source_commit[:SHORT_ID_LENGTH]
             message = f"Commit {commit} of {promotion.source_environment} can be promoted"
-            yield Item(Tone.WAIT, "promotable", name, "", message, f"run `{promotion.command}`")
+            yield Item(Tone.WAIT, "promotable", name, "", message, Sentence("run ", promotion.command))
 
 
 def _remaining_work(section: EnvironmentReport) -> Iterator[Item]:
     """Summarize the waiting units that no diagnostic explains."""
     name, explained = section.environment, {diagnostic.unit for diagnostic in section.diagnostics}
-    reconcile = f"review `nyl plan -e {name}`, then run `nyl reconcile -e {name}`"
+    reconcile = Sentence("review ", command("plan", name), ", then run ", command("reconcile", name))
     explained.update(unit.unit for unit in section.units if unit.wait is not None)
     ready = (unit for unit in section.units if unit.verdict is UnitState.READY and unit.unit not in explained)
     if unevaluated := [unit.unit for unit in ready if unit.receipt == "current"]:
         explained.update(unevaluated)
         message = f"{counted(len(unevaluated), 'deployed unit')} unchecked: {enumerated(unevaluated, _MAX_NAMES)}"
-        yield Item(Tone.WAIT, "unchecked", name, "", message, f"check for changes with `nyl plan -e {name}`")
+        yield Item(
+            Tone.WAIT, "unchecked", name, "", message, Sentence("check for changes with ", command("plan", name))
+        )
     for state, description, fix in (
         (UnitState.READY, "to run", reconcile),
         (UnitState.PENDING_TEARDOWN, "to tear down", reconcile),
         (UnitState.TEARING_DOWN, "being torn down", reconcile),
-        (UnitState.BLOCKED, "blocked", f"see the causes with {_status_command(name)}"),
+        (UnitState.BLOCKED, "blocked", Sentence("see the causes with ", command("status", name))),
     ):
         if units := [unit.unit for unit in section.units if unit.verdict is state and unit.unit not in explained]:
             message = f"{counted(len(units), 'unit')} {description}: {enumerated(units, _MAX_NAMES)}"
@@ -433,7 +445,9 @@ def _shorten(items: Iterable[Item]) -> Iterator[Item]:
         yield from group[:_MAX_SIMILAR]
         if len(group) > _MAX_SIMILAR:
             message = f"{len(group) - _MAX_SIMILAR} more of this kind"
-            yield Item(tone, label, environment, "", message, f"list all with {_status_command(environment)}")
+            yield Item(
+                tone, label, environment, "", message, Sentence("list all with ", command("status", environment))
+            )
 
 
 def _depths(predecessors: Mapping[str, set[str]]) -> dict[str, int]:

@@ -7,6 +7,7 @@ from nyl.cli.shared.output import Form, Target, TargetForm, check_targets, comme
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
 from tests.report.builders import reconciled, section, unit, warning
 from tests.report.markdown.reports import six_hundred
@@ -85,15 +86,25 @@ def test_a_report_file_that_cannot_be_is_rejected_before_any_work(tmp_path: Path
 @pytest.mark.parametrize(
     ("fix", "local"),
     [
-        ("pass --approve u to `nyl reconcile -e dev`", "pass --approve u to `nyl reconcile -e dev --local`"),
-        ("run `nyl lease break -e dev`; `nyl status`", "run `nyl lease break -e dev --local`; `nyl status --local`"),
-        ("run `nyl recover -e dev --local`", "run `nyl recover -e dev --local`"),
-        ("run `nyl state publish -e dev` or `nyl init`", "run `nyl state publish -e dev` or `nyl init`"),
-        ("run `git log nyl/dev/desired`, then nyl reconcile", "run `git log nyl/dev/desired`, then nyl reconcile"),
+        (
+            Sentence("pass --approve u to ", command("reconcile", "dev")),
+            "pass --approve u to `nyl reconcile -e dev --local`",
+        ),
+        (
+            Clauses(Sentence("run ", command("lease break", "dev")), command("status")),
+            "run `nyl lease break -e dev --local`; `nyl status --local`",
+        ),
+        (Sentence("run ", command("recover", "dev", local=True)), "run `nyl recover -e dev --local`"),
+        (
+            Sentence(command("state publish", "dev"), " or ", command("init")),
+            "`nyl state publish -e dev` or `nyl init`",
+        ),
+        (Sentence("the script printed `nyl reconcile -e dev`"), "the script printed `nyl reconcile -e dev`"),
     ],
 )
 def test_commands_that_take_the_option_get_it(fix: str, local: str) -> None:
     assert local_fix(fix) == local
+    assert isinstance(local_fix(fix), Sentence)
 
 
 ACTIONS = {

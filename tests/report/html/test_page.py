@@ -1,7 +1,10 @@
 """The content of the status page."""
 
+import re
+
 import pytest
 
+from nyl.cli.shared.output import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
 from nyl.engine.model.results import EnvironmentReport, RecentRun, UnitState
@@ -33,6 +36,16 @@ def test_only_http_urls_without_credentials_appear(url: str, linked: bool) -> No
 def test_an_unevaluated_unit_is_not_called_ready_to_run() -> None:
     page = html_text(status(section(unit("web", UnitState.READY, receipt="current"))))
     assert ("1 deployed unit unchecked" in page, "unit to run" in page) == (True, False)
+
+
+def test_a_local_page_suggests_local_commands() -> None:
+    held = Diagnostic(Code.LEASE_HELD, "it is held", "wait")
+    page = html_text(
+        status(environment("dev", {"db": "failed"}), section(environment="lab", diagnostics=(held,))), local_fix
+    )
+    commands = re.findall("<code>(nyl .*?)</code>", "".join(re.findall('class="fix">(.*?)</p>', page, re.DOTALL)))
+    assert {"recover", "reconcile", "lease", "status"} <= {line.split()[1] for line in commands}
+    assert [line for line in commands if not line.endswith(" --local")] == []
 
 
 def test_mass_failures_are_counted() -> None:
