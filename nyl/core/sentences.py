@@ -6,7 +6,7 @@ equals the string "run `nyl resume -e dev --unit db` first". A report on GitHub 
 command. It finds the command among the parts, so the words of tools and people, which are plain strings, never change.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Self
 
@@ -119,6 +119,13 @@ def parse_command(line: str) -> CommandLine:
     name, _, environment = head.partition(" -e ")
     pairs = (option.partition(" ") for option in options)
     return CommandLine(name, environment, tuple((option, value or None) for option, _, value in pairs))
+
+
+def listed(texts: Iterable[object], most: int = 20) -> Sentence:
+    """Join texts as `enumerated` does, but keep their typed parts."""
+    items = list(texts)
+    shown = (Sentence(", " if index else "", item) for index, item in enumerate(items[:most]))
+    return Sentence(*shown, f" and {len(items) - most} more" if len(items) > most else "")
 
 
 def clauses_of(text: object) -> tuple[object, ...]:

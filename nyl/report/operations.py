@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from nyl.core.clock import Instant
+from nyl.core.sentences import command
 from nyl.engine.model.results import Report
 from nyl.report.facts import person, time_text
 from nyl.report.terminal import one_line, terminal_width, wrapped
@@ -74,9 +75,9 @@ def _recovery(report: Report) -> Iterator[str]:
     elif not (details.keys() & _STATE_COMMITS):
         yield "There was nothing to recover."
     elif uncertain:
-        yield f"Run `nyl status -e {environment}` to see how to continue."
+        yield f"Run {command('status', environment)} to see how to continue."
     else:
-        yield f"No unit was run. Run `nyl reconcile -e {environment}` to continue."
+        yield f"No unit was run. Run {command('reconcile', environment)} to continue."
 
 
 def _cleared(subject: str, details: Mapping[str, Any], report: Report) -> Iterator[str]:

@@ -8,6 +8,7 @@ from nyl.core.clock import Instant, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.ids import new_nonce
+from nyl.core.sentences import Sentence, command
 from nyl.git.config import Identity
 from nyl.git.repository import remote_name
 from nyl.git.updates import RefUpdate
@@ -157,8 +158,10 @@ def _check_other_remotes(access: StateAccess) -> None:
                 Code.STATE_EXISTS,
                 f"The state of {refs.environment} already exists on the remote {name}, but this clone uses "
                 f"{access.remote.description}.",
-                f"use a clone of {name}; to create a separate state and run every unit again, run `nyl state init -e "
-                f"{refs.environment} --fresh`",
+                Sentence(
+                    f"use a clone of {name}; to create a separate state and run every unit again, run ",
+                    command("state init", refs.environment, fresh=True),
+                ),
                 environment=refs.environment,
             )
 
@@ -214,7 +217,9 @@ def _deleted_error(refs: StateRefs, ref: str, where: str) -> NylError:
     return NylError(
         Code.STATE_EXISTS,
         f"{ref} of {where} contains the history of a deleted state of {refs.environment}.",
-        f"run `nyl state init -e {refs.environment} --fresh` to create a new state on top of that history",
+        Sentence(
+            "run ", command("state init", refs.environment, fresh=True), " to create a new state on top of that history"
+        ),
         environment=refs.environment,
     )
 
@@ -223,9 +228,14 @@ def _exists_error(refs: StateRefs, how: str) -> NylError:
     return NylError(
         Code.STATE_EXISTS,
         f"The state of {refs.environment} {how}.",
-        f"continue with `nyl plan -e {refs.environment}`; if the state belongs to another project, rename this "
-        "environment or set separate refs and a coordinationRefPrefix in `spec.state`; to start over, delete this "
-        f"state with `nyl state delete -e {refs.environment}` first",
+        Sentence(
+            "continue with ",
+            command("plan", refs.environment),
+            "; if the state belongs to another project, rename this environment or set separate refs and a "
+            "coordinationRefPrefix in `spec.state`; to start over, delete this state with ",
+            command("state delete", refs.environment),
+            " first",
+        ),
         environment=refs.environment,
     )
 

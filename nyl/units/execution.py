@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
+from nyl.core.masking import Masker
 from nyl.core.structs import replace
 from nyl.units.context import UnitContext
 from nyl.units.driver import (
@@ -202,8 +203,14 @@ def _call_driver(
             environment=unit.environment,
             unit=unit.name,
             message=context.masker.mask(writable(warning.message)),
-            fix=context.masker.mask(writable(warning.fix)),
+            fix=_masked_fix(warning.fix, context.masker),
         )
         for warning in context.warnings
     ]
     return masked(outcome, context.masker)
+
+
+def _masked_fix(fix: str, masker: Masker) -> str:
+    """Keep the typed commands of a fix, unless it contains a secret."""
+    text = masker.mask(writable(fix))
+    return fix if text == fix else text

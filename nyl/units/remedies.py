@@ -6,12 +6,13 @@ status page, and therefore copies names from the message but never a tool's outp
 
 import re
 
+from nyl.core.sentences import CommandLine, Sentence
 from nyl.units.outcomes import FailureCategory
 
 _SETTINGS = re.compile(
     r"environment variable (\w+) is not set|secret [^;]*?: set `(\w+)`|secret ([\w./-]+)[^;:]*: set it in ([\w. -]+)"
 )
-_UNLOCK = re.compile(r"`nyl force-unlock [\w .:/'=-]+`")
+_UNLOCK = re.compile(r"`nyl force-unlock -e ([\w.-]+) --unit ([\w.-]+) ([\w .:/'=-]+)`")
 _PARTIAL = re.compile(r"because of (?:(-[\w-]+) in (TF_\w+)|([a-z ]+)); run the command again with a complete plan")
 _OUTPUT = re.compile(r"output ([\w.-]+) is (?:missing|[a-z ]+, but is declared)")
 _BY_CATEGORY: dict[str | None, str] = {
@@ -29,7 +30,8 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
         names = (f"`{variable or secret or key}`{file and f' in {file}'}" for variable, secret, key, file in settings)
         return f"set {' and '.join(dict.fromkeys(names))}"
     if unlock := _UNLOCK.search(message):
-        return f"wait until the lock is released, or confirm that its holder has stopped and run {unlock[0]}"
+        line = CommandLine("force-unlock", unlock[1], argument=unlock[3]).with_options(unit=unlock[2])
+        return Sentence("wait until the lock is released, or confirm that its holder has stopped and run ", line)
     if partial := _PARTIAL.search(message):
         return f"remove `{partial[1]}` from `{partial[2]}`" if partial[1] else "make the plan cover the whole module"
     if category == FailureCategory.OUTPUTS:

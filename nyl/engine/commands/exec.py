@@ -15,6 +15,7 @@ from msgspec import Struct
 from nyl.core import faults
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -241,7 +242,9 @@ def _not_withdrawn_warning(environment: str, unit: str, error: NylError) -> Diag
         Code.APPROVAL_MISSING,
         f"The command left the state of unit {unit} unchanged, but stays recorded as a repair. "
         f"{error.diagnostic.message}",
-        f"run `nyl resume -e {environment} --unit {unit}`, which shows how to approve the unit's next execution",
+        Sentence(
+            "run ", command("resume", environment, unit=unit), ", which shows how to approve the unit's next execution"
+        ),
         Severity.WARNING,
         environment,
         unit,
@@ -257,9 +260,11 @@ def _problems(request: ExecRequest, unit: str, repair: _RepairResult) -> tuple[D
     if not request.source:
         fix += ", and add `--source HEAD` if it needs files that are newer than the recorded ones"
     if not repair.is_withdrawn:
-        fix += (
-            f"; the repair is recorded, so after `nyl resume -e {environment} --unit {unit}` the unit's next execution "
-            "requires approval"
+        fix = Sentence(
+            fix,
+            "; the repair is recorded, so after ",
+            command("resume", environment, unit=unit),
+            " the unit's next execution requires approval",
         )
     return (
         Diagnostic(

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import NAME_RULE, did_you_mean, is_name
 from nyl.engine.commands.run_import import Imported, operate_after_import
@@ -169,7 +170,7 @@ def _unknown_unit(environment: str, unit: str, known: frozenset[str]) -> Diagnos
     return Diagnostic(
         Code.UNIT_UNKNOWN,
         f"unit {unit} was not found in environment {environment}; it is held anyway, so no run will create it",
-        f"{suggestion} lift the hold with `nyl resume -e {environment} --unit {unit}`",
+        Sentence(f"{suggestion} lift the hold with ", command("resume", environment, unit=unit)),
         Severity.WARNING,
         environment,
         unit,

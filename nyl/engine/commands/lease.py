@@ -5,6 +5,7 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import is_name
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -72,16 +73,15 @@ def recorded_store(workspace: Workspace, name: str) -> StateStore:
 
 
 def _break_warning(environment: str, broken: Lease, *, declared: bool) -> Diagnostic:
-    declare = (
-        ""
-        if declared
-        else f"; to import the run, use `nyl recover -e {environment}` from a revision that declares {environment}"
-    )
+    fix = "make sure the runner is gone; units it was executing become uncertain at the next run"
+    if not declared:
+        recover = command("recover", environment)
+        fix = Sentence(fix, "; to import the run, use ", recover, f" from a revision that declares {environment}")
     return Diagnostic(
         Code.LEASE_HELD,
         f"the lease of run {broken.run} by {broken.runner} was broken; if that run is still alive it may still "
         "cause effects, but it can no longer write state",
-        f"make sure the runner is gone; units it was executing become uncertain at the next run{declare}",
+        fix,
         Severity.WARNING,
         environment,
     )
@@ -91,7 +91,7 @@ def _no_holder_warning(environment: str) -> Diagnostic:
     return Diagnostic(
         Code.LEASE_UNBREAKABLE,
         f"no run holds {environment}, so there was no lease to break",
-        f"no action is needed; to list unimported runs, use `nyl lease show -e {environment}`",
+        Sentence("no action is needed; to list unimported runs, use ", command("lease show", environment)),
         Severity.WARNING,
         environment,
     )
@@ -151,4 +151,4 @@ def _lookup_error(unknown: NylError, unreachable: NylError) -> NylError:
     message = (
         f"{diagnostic.message} The remote could not be checked for a former environment with that name. {cause.message}"
     )
-    return NylError(diagnostic.code, message, f"{diagnostic.fix}; for a former environment, {cause.fix}")
+    return NylError(diagnostic.code, message, Sentence(diagnostic.fix, "; for a former environment, ", cause.fix))

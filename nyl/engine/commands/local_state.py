@@ -209,7 +209,7 @@ def _conflict_warning(environment: str, unit: str, review: str) -> Diagnostic:
         f"unit {unit} of {environment} has both a local and a remote result; the import keeps only one, and never "
         "replaces a result that the remote state has recorded",
         Sentence(
-            f"review the local result with `{review}` and check the unit's resources; if the unit must not run ",
+            f"review the local result with `{review}` and check the unit's resources; if the unit must not run "
             "again, run ",
             command("recover", environment),
             ", then ",

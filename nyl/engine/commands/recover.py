@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.run_import import OPERATION, Imported, import_runs, operate_after_import
 from nyl.engine.model.requests import no_such_unit
@@ -184,14 +185,14 @@ def unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
         raise no_such_unit(environment, unit, snapshot.desired)
     observed, subject = snapshot.observed.get(unit), f"Unit {unit} of {environment}"
     if is_in_progress(document):
-        fix = f"run {abandon_command(document.unit)} first"
+        fix = Sentence("run ", abandon_command(document.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
         message = f"{subject} has never succeeded, so it has no receipt to keep."
-        forget = f"to drop it without a teardown, run `nyl state forget -e {environment} --unit {unit}`"
+        forget = Sentence("to drop it without a teardown, run ", command("state forget", environment, unit=unit))
         raise _refused(snapshot, unit, message, forget if document.deletion else _retry_fix(snapshot, unit))
     if observed.condition is None and not has_attempt(document, observed):
-        fix = f"check the unit's status with `nyl status -e {environment}`"
+        fix = Sentence("check the unit's status with ", command("status", environment))
         raise _refused(snapshot, unit, f"{subject} has had no attempt since its last success.", fix)
     after = replace(observed, receipt=replace(observed.receipt, abandoned_teardown=None), condition=None)
     fields = {"result": "unchanged", "reason": reason}
@@ -212,7 +213,7 @@ def accept(snapshot: StateSnapshot, unit: str, run: str, reason: str) -> StateCh
             snapshot,
             unit,
             f"Cannot accept a checkpoint while unit {unit} of {snapshot.environment} is held.",
-            f"run `nyl resume -e {snapshot.environment} --unit {unit}` first, then accept the checkpoint",
+            Sentence("run ", command("resume", snapshot.environment, unit=unit), " first, then accept the checkpoint"),
         )
     evidence = _find_evidence(snapshot, unit, run)
     receipt = evidence.checkpoint.observed.receipt
@@ -281,7 +282,7 @@ def _with_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     if document is None:
         raise no_such_unit(environment, unit, snapshot.desired)
     if not is_permitted(document):
-        fix = f"check the unit's status with `nyl status -e {environment}`"
+        fix: str = Sentence("check the unit's status with ", command("status", environment))
         if document.deletion is not None:
             fix = "restore the unit in source to cancel its pending teardown"
         raise _refused(snapshot, unit, f"Unit {unit} of {environment} has no started or requested teardown.", fix)
@@ -313,8 +314,12 @@ def _may_be_incomplete(environment: str, unit: str) -> Diagnostic:
     return Diagnostic(
         Code.UNIT_UNCERTAIN,
         f"the teardown of unit {unit} of {environment} had started, so its resources may be partly destroyed",
-        f"to repair them, declare the unit and run `nyl reconcile -e {environment}`; if the unit is not idempotent, "
-        f"first check its resources and run `nyl recover -e {environment} --unit {unit} --retry --reason <text>`",
+        Sentence(
+            "to repair them, declare the unit and run ",
+            command("reconcile", environment),
+            "; if the unit is not idempotent, first check its resources and run ",
+            command("recover", environment, unit=unit, retry=True, reason=REASON),
+        ),
         Severity.WARNING,
         environment,
         unit,
@@ -330,7 +335,7 @@ def _with_condition(snapshot: StateSnapshot, unit: str) -> tuple[ObservedUnit, C
             snapshot,
             unit,
             f"Unit {unit} of {environment} is neither uncertain nor failed, so there is nothing to recover.",
-            f"check the unit's status with `nyl status -e {environment}`",
+            Sentence("check the unit's status with ", command("status", environment)),
         )
     return observed, observed.condition
 
@@ -380,7 +385,7 @@ def _find_evidence(snapshot: StateSnapshot, unit: str, run: str) -> EvidenceChec
 
 
 def _retry_fix(snapshot: StateSnapshot, unit: str) -> str:
-    return (
-        "check the execution's effects, then allow a retry with "
-        f"`nyl recover -e {snapshot.environment} --unit {unit} --retry --reason <text>`"
+    return Sentence(
+        "check the execution's effects, then allow a retry with ",
+        command("recover", snapshot.environment, unit=unit, retry=True, reason=REASON),
     )

@@ -10,6 +10,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import tear_down_environment
 from nyl.engine.model.requests import Selection, TeardownRequest, no_such_unit, select_environments
@@ -162,7 +163,9 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     section = tear_down_environment(workspace, request)
     if kept := [row for row in section.units if row.verdict is Result.RETAINED and section.exit is Exit.OK]:
         name = operation.environment
-        fix = f"run `nyl teardown -e {name} --all --allow-dependents`, then `nyl state delete -e {name}`"
+        fix = Sentence(
+            "run ", command("teardown", name, all=True, allow_dependents=True), f", then `nyl state delete -e {name}`"
+        )
         raise NylError(Code.STATE_IN_USE, f"Unit {kept[0].unit} of {name} is retained: {kept[0].detail}.", fix)
     if section.exit is not Exit.OK:
         results = {row.unit: str(row.verdict) for row in section.units}
@@ -308,39 +311,58 @@ def _in_use(snapshot: StateSnapshot, left: list[str]) -> NylError:
     tombstones = [name for name in left if snapshot.desired[name].lifecycle is LifecycleState.RETAINED]
     shown = ", ".join(left[:_SHOWN]) + (f" and {len(left) - _SHOWN} more" if len(left) > _SHOWN else "")
     drop = [
-        f", or drop the tombstone {name} with `nyl state forget -e {environment} --unit {name}`" for name in tombstones
+        Sentence(f", or drop the tombstone {name} with ", command("state forget", environment, unit=name))
+        for name in tombstones
     ]
     return NylError(
         Code.STATE_IN_USE,
         f"The state of {environment} still has {len(left)} incarnation(s): {shown}.",
-        f"run `nyl teardown -e {environment} --all` first, or use "
-        f"`nyl state delete -e {environment} --teardown`{''.join(drop[:1])}",
+        Sentence(
+            "run ",
+            command("teardown", environment, all=True),
+            f" first, or use `nyl state delete -e {environment} --teardown`",
+            *drop[:1],
+        ),
         environment=environment,
     )
 
 
 def _forget_obstacle(document: DesiredUnit) -> tuple[str, str] | None:
     """Return why a unit cannot be forgotten and a fix with `{e}` and `{u}` placeholders, or None."""
+    environment = document.unit.environment
+    unit = document.unit.name
     match document.lifecycle:
         case LifecycleState.RETAINED:
             return None
         case LifecycleState.HELD:
-            return "is held", "lift the hold with `nyl resume -e {e} --unit {u}`, then check the unit's status"
+            return "is held", Sentence(
+                "lift the hold with ", command("resume", environment, unit=unit), ", then check the unit's status"
+            )
         case LifecycleState.DELETING:
             deletion = document.deletion
             if deletion is None or deletion.teardown is TeardownProgress.PENDING:
                 return None
             return (
                 "is being torn down, so its remaining resources are unknown",
-                f"run {abandon_command(document.unit)} first; or finish the teardown with "
-                "`nyl teardown -e {e} --unit {u}`, after `nyl recover -e {e} --unit {u} --retry --reason <text>` if it "
-                "failed or is uncertain",
+                Sentence(
+                    "run ",
+                    abandon_command(document.unit),
+                    " first; or finish the teardown with ",
+                    command("teardown", environment, unit=unit),
+                    ", after ",
+                    command("recover", environment, unit=unit, retry=True, reason=REASON),
+                    " if it failed or is uncertain",
+                ),
             )
         case LifecycleState.ACTIVE:
             return (
                 "is active",
-                "remove its declaration and run `nyl reconcile -e {e}` first, or tear it down with "
-                "`nyl teardown -e {e} --unit {u}`",
+                Sentence(
+                    "remove its declaration and run ",
+                    command("reconcile", environment),
+                    " first, or tear it down with ",
+                    command("teardown", environment, unit=unit),
+                ),
             )
 
 
@@ -348,7 +370,7 @@ def _unit_in_use(environment: str, unit: str, problem: str, fix: str) -> NylErro
     return NylError(
         Code.STATE_IN_USE,
         f"Unit {unit} of {environment} {problem}; only a retained tombstone or a pending teardown can be forgotten.",
-        fix.format(e=environment, u=unit),
+        fix,
         environment=environment,
         unit=unit,
     )

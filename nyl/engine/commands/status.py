@@ -11,7 +11,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
-from nyl.core.sentences import Clauses
+from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.model.events import Step
@@ -87,7 +87,7 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
     invocation.states.batch(invocation.order)
     sections = tuple(_section(invocation, name, request.revision) for name in invocation.order)
     if workspace.worktree.promotion_paths:
-        from nyl.engine.promotion.decision import with_promotions
+        from nyl.engine.promotion.status import with_promotions
 
         sections = with_promotions(invocation.states, sections, request.revision)
     if request.with_authors:
@@ -238,8 +238,13 @@ def _unimported(environment: str, run: str) -> Diagnostic:
     return Diagnostic(
         Code.RUN_UNIMPORTED,
         f"run {run} of {environment} ended and its results are not imported yet",
-        f"make sure its runner has stopped, then run `nyl reconcile -e {environment}`, or "
-        f"`nyl recover -e {environment}` to import without executing units",
+        Sentence(
+            "make sure its runner has stopped, then run ",
+            command("reconcile", environment),
+            ", or ",
+            command("recover", environment),
+            " to import without executing units",
+        ),
         Severity.WARNING,
         environment=environment,
     )

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.references import Edge, UnitGraph, dependency_order, find_references, unit_edges
 from nyl.engine.model.results import LeavingReason
@@ -282,7 +283,7 @@ def render_environment(
         raise NylError(
             Code.ENVIRONMENT_UNKNOWN,
             f"The source commit {source.commit} does not declare Environment {declared.name}.",
-            f"promote a commit that declares it with `nyl promote {source.promotion.path}`"
+            Sentence("promote a commit that declares it with ", command("promote", path=source.promotion.path))
             if source.promotion
             else f"commit {declared.location.file}, or choose a source commit that has it",
             environment=declared.name,

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.engine.model.references import PromotionReference, substitute
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
@@ -56,9 +57,10 @@ class Promotions(Struct, frozen=True):
         if not missing:
             return None
         values = ", ".join(sorted({f"{reference.value} through {reference.path}" for reference in missing}))
-        commands = " and ".join(sorted({f"`nyl promote {reference.path}`" for reference in missing}))
+        first, *others = (command("promote", path=path) for path in sorted({each.path for each in missing}))
+        fix = Sentence("run ", first, *(Sentence(" and ", other) for other in others))
         message = f"Unit {unit.name} waits for the promotion of {values}."
-        return NylError(Code.PROMOTION_MISSING, message, f"run {commands}", unit=unit.name)
+        return NylError(Code.PROMOTION_MISSING, message, fix, unit=unit.name)
 
     def _has(self, reference: PromotionReference) -> bool:
         return reference.path in self.records and reference.value in self.records[reference.path].values
@@ -90,7 +92,7 @@ def recorded_source(states: States, environment: Environment, *, required: bool)
     raise NylError(
         Code.PROMOTION_MISSING,
         f"Environment {environment.name} has no source commit: no version has been promoted through {path} yet.",
-        f"run `nyl promote {path}`",
+        Sentence("run ", command("promote", path=path)),
         environment=environment.name,
     )
 
@@ -138,9 +140,11 @@ def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environmen
         f"The values of {name} in your checkout differ from those at the promoted commit "
         f"{prepared.source.commit[:12]}. Edits reach {name} only through promotion."
     )
-    fix = (
-        f"commit the edit, deploy it to the source environment, then run `nyl promote {record.path}`; to preview the "
-        f"commit, run `nyl plan -e {name} --source HEAD`"
+    fix = Sentence(
+        "commit the edit, deploy it to the source environment, then run ",
+        command("promote", path=record.path),
+        "; to preview the commit, run ",
+        command("plan", name, source="HEAD"),
     )
     return (Diagnostic(Code.PROMOTION_NEEDED, message, fix, Severity.WARNING, name),)
 

@@ -15,6 +15,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.pointers import field_path
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.requests import Proposal
@@ -349,11 +350,11 @@ def _search_remote(remote: SourceRemote, environment: Environment, commit: str, 
             fix = (
                 f"push {branch} and make it the remote's default branch, or add `protectedRefs: [{branch}]` to the spec"
             )
+        advice = "" if revisions else _preview_advice(remote, environment, commit, searched)
         raise NylError(
             Code.SOURCE_UNREACHABLE,
             f"Commit {commit} is not reachable from any of: {enumerated(searched)} (of {remote.description}).",
-            f"{fix} of {environment.name}"
-            + ("" if revisions else _preview_advice(remote, environment, commit, searched)),
+            Sentence(f"{fix} of {environment.name}", advice),
             environment=environment.name,
         )
 
@@ -362,14 +363,16 @@ def _preview_advice(remote: SourceRemote, environment: Environment, commit: str,
     """Return the clause of a fix that names the command that plans an unprotected HEAD, or '' if there is none."""
     if commit != remote.objects.resolve("HEAD"):
         return ""
-    plan, follows_head = f"nyl plan -e {environment.name}", environment.source == EnvironmentSource()
+    follows_head = environment.source == EnvironmentSource()
     if remote.attached_branch in protected:
-        return f"; to preview unpushed commits, run `{plan}{'' if follows_head else ' --source HEAD'} --local`"
+        plan = command("plan", environment.name, source=None if follows_head else "HEAD", local=True)
+        return Sentence("; to preview unpushed commits, run ", plan)
     if not follows_head:
         return ""
     base = next((ref for ref in protected if ref.startswith("refs/heads/") and "*" not in ref), "main")
-    local = " --local" if isinstance(remote.refs, Offline) else ""
-    return f"; to preview this branch, run `{plan} --base {shlex.quote(base.removeprefix('refs/heads/'))}{local}`"
+    branch = shlex.quote(base.removeprefix("refs/heads/"))
+    plan = command("plan", environment.name, base=branch, local=isinstance(remote.refs, Offline))
+    return Sentence("; to preview this branch, run ", plan)
 
 
 def _worktree_commit(workspace: Workspace) -> str:

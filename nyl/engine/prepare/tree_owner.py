@@ -10,6 +10,7 @@ from pathlib import Path
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.engine.prepare.project_identity import Conflict, ProjectOwnership, RecordedOwner
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import States
@@ -57,11 +58,10 @@ def check_unowned(workspace: Workspace, published: PublishedFolder) -> None:
     environment = found.environment or owner.environment
     unit = f"unit {environment}/{found.unit}" if found.unit else f"a unit of environment {environment}"
     why = f", which may still exist: {found.obstacle}" if found.obstacle else ""
-    option = f" --unit {found.unit}" if found.unit else ""
     raise NylError(
         Code.TREE_OWNED,
         f"The tree in {published.place.prefix or 'the root'} on {published.place} is owned by {unit}{why}.",
-        found.way_out or f"publish it with `nyl reconcile -e {environment}{option}`",
+        found.way_out or Sentence("publish it with ", command("reconcile", environment, unit=found.unit)),
     )
 
 

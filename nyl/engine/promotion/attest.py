@@ -11,6 +11,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.ids import new_id
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
 from nyl.engine.model.requests import ApprovalChoice, no_such_unit
@@ -194,7 +195,7 @@ class _Recorder:
         raise NylError(
             Code.ATTESTATION_UNDECLARED,
             f"{subject} does not declare {name} as an external attestation at commit {commit[:12]}.",
-            did_you_mean(name, declared, f"check the names with `nyl get states -e {environment}`"),
+            did_you_mean(name, declared, Sentence("check the names with ", command("get states", environment))),
             environment=environment,
             unit=scope or None,
         )
@@ -244,7 +245,9 @@ def _requested(attester: Approver, reason: str) -> dict[str, object]:
 def _environment_subject(snapshot: StateSnapshot, name: str) -> Subject:
     environment, declared = snapshot.environment, environment_names(snapshot.environment_record)
     if name not in declared:
-        fix = f"add it to the Environment's `spec.attestations`, commit, and run `nyl reconcile -e {environment}`"
+        fix = Sentence(
+            "add it to the Environment's `spec.attestations`, commit, and run ", command("reconcile", environment)
+        )
         units = [
             unit for unit, document in snapshot.desired.items() if name in declared_names(document.spec, external=True)
         ]
@@ -270,9 +273,9 @@ def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
     if desired is None or desired.unit.uid is None:
         raise _stale(snapshot, unit, "it has no receipt")
     if name not in (declared := declared_names(desired.spec, external=True)):
-        fix = (
-            f"declare `{{name: {name}, from: external}}` in the unit's `spec.attestations`, commit, and run "
-            f"`nyl reconcile -e {environment}`"
+        fix = Sentence(
+            f"declare `{{name: {name}, from: external}}` in the unit's `spec.attestations`, commit, and run ",
+            command("reconcile", environment),
         )
         raise NylError(
             Code.ATTESTATION_UNDECLARED,
@@ -308,7 +311,7 @@ def _stale(snapshot: StateSnapshot, scope: str, problem: str) -> NylError:
     return NylError(
         Code.ATTESTATION_STALE,
         f"Cannot attest {f'unit {scope} of ' if scope else ''}{environment}: {problem}.",
-        f"run `nyl reconcile -e {environment}`, then test and attest the deployed version",
+        Sentence("run ", command("reconcile", environment), ", then test and attest the deployed version"),
         environment=environment,
         unit=scope or None,
     )

@@ -1,12 +1,11 @@
 """Choose the settled state that `nyl promote` copies, or refuse the promotion.
 
-A state qualifies if it has the evidence that the PromotionPath requires and no stage has rejected it. The recorded
-and pending promotions of a target environment are also reported from here.
+A state qualifies if it has the evidence that the PromotionPath requires and no stage has rejected it.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
-from functools import cached_property, partial
+from functools import cached_property
 from itertools import islice
 
 from msgspec import Struct
@@ -14,11 +13,11 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.requests import ApprovalChoice
-from nyl.engine.model.results import EnvironmentReport, PendingPromotion, PromotionStatus, PromotionSummary
-from nyl.engine.prepare.states import States, environment_named
+from nyl.engine.prepare.states import States
 from nyl.engine.promotion.requirements import (
     Requirements,
     describe_rejection,
@@ -280,7 +279,7 @@ def decide(search: Search) -> Promotion | None:
             Code.PROMOTE_STALE,
             f"The next promotion to {search.path.to_environment} has sequence {sequence}, but --expect-sequence is "
             f"{request.expect_sequence}.",
-            f"review the promotion again with `nyl promote {request.path} --dry-run`",
+            Sentence("review the promotion again with ", command("promote", path=request.path, dry_run=True)),
         )
     named = (state or search.newest) if request.names_state and not restored else None
     rollback = restored is not None or (named is not None and search.goes_back(named.settled.source_commit, named))
@@ -310,21 +309,10 @@ def rejection_notice(search: Search, record: PromotionRecord, severity: Severity
     if older := next(
         (each for each in search.stages.records(path) if search.goes_back(each.source_commit, None)), None
     ):
-        fix = f"withdraw it with `nyl promote {path.name} --revision {older.source_commit[:12]} --reason TEXT`"
-    fix += f"; {_override_fix(search, commit)}"
+        withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
+        fix = Sentence("withdraw it with ", withdraw)
+    fix = Sentence(fix, "; ", _override_fix(search, commit))
     return (Diagnostic(Code.PROMOTE_NO_EVIDENCE, message, fix, severity, path.to_environment),)
-
-
-def with_promotions(
-    states: States, sections: Sequence[EnvironmentReport], revision: str | None
-) -> tuple[EnvironmentReport, ...]:
-    """Add the status of the paths that lead to each environment. This never changes the exit code."""
-    paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
-    states.batch([*paths, *(path.from_environment for incoming in paths.values() for path in incoming)])
-    return tuple(
-        replace(section, promotions=tuple(_status(states, path, revision) for path in paths[section.environment]))
-        for section in sections
-    )
 
 
 def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
@@ -343,8 +331,12 @@ def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback
     return NylError(
         Code.PROMOTE_ROLLBACK,
         f"Because {promotion} was a rollback, the next one requires an explicit state and a reason.",
-        f"choose a commit from `nyl get states -e {path.from_environment}`, then run "
-        f"`nyl promote {path.name} --revision COMMIT --reason TEXT`",
+        Sentence(
+            "choose a commit from ",
+            command("get states", path.from_environment),
+            ", then run ",
+            command("promote", path=path.name, revision="COMMIT", reason="TEXT"),
+        ),
     )
 
 
@@ -360,7 +352,7 @@ def _rejected(search: Search, commit: str, rejections: Sequence[Rejection]) -> N
     path = search.path
     reasons = enumerated(describe_rejection(rejection, path.from_environment, commit) for rejection in rejections)
     message = f"Commit {commit[:12]} cannot be promoted to {path.to_environment}: {reasons}."
-    return NylError(_code(rejections), message, f"choose another commit; {_override_fix(search, commit)}")
+    return NylError(_code(rejections), message, Sentence("choose another commit; ", _override_fix(search, commit)))
 
 
 def _code(rejections: Iterable[Rejection]) -> Code:
@@ -369,13 +361,14 @@ def _code(rejections: Iterable[Rejection]) -> Code:
 
 
 def _override_fix(search: Search, commit: str) -> str:
-    command = f"nyl promote {search.path.name} --revision {commit[:12]} --allow-rejected --reason TEXT"
-    return f"to promote this commit anyway, run `{command}`"
+    promote = command("promote", path=search.path.name, revision=commit[:12], allow_rejected=True, reason="TEXT")
+    return Sentence("to promote this commit anyway, run ", promote)
 
 
 def _no_evidence(search: Search) -> NylError:
     request, source, newest = search.request, search.path.from_environment, search.newest
-    code, fix = Code.PROMOTE_NO_EVIDENCE, f"choose a state from `nyl get states -e {source}`"
+    code = Code.PROMOTE_NO_EVIDENCE
+    fix: str = Sentence("choose a state from ", command("get states", source))
     if newest is not None:
         subject = f"State {newest.desired_commit[:12]} of {source} (source commit {newest.settled.source_commit[:12]})"
         message = f"{subject} does not qualify for {request.path}: {enumerated(search.missing(newest))}."
@@ -389,64 +382,38 @@ def _no_evidence(search: Search) -> NylError:
         message = f"Environment {source} has no settled state{newer}."
     if not request.names_state and search.states.current is None:
         message += f" {unsettled_reason(search.states)}"
-        fix = f"run `nyl reconcile -e {source}` until all units are current, then promote again"
+        fix = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
     return NylError(code, message, fix)
 
 
 def _refusal(search: Search, state: SettledState, choose: str) -> tuple[Code, str]:
     """Return the code and fix for a state that does not qualify."""
     source, commit = search.path.from_environment, state.settled.source_commit
-    named = f"`nyl promote {search.path.name} --revision {commit[:12]} --reason TEXT`"
+    named = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
     if not search.request.names_state and search.goes_back(commit, None):
-        return Code.PROMOTE_ROLLBACK, f"deploy a newer commit to {source}; to roll back on purpose, run {named}"
+        fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", named)
+        return Code.PROMOTE_ROLLBACK, fix
     if blocking := search.blocking(search.rejections(state)):
         is_own = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
         first = retest_fix(source, state, blocking) if is_own and state.ended_at is None else choose
-        return _code(blocking), f"{first}; {_override_fix(search, commit)}"
+        return _code(blocking), Sentence(first, "; ", _override_fix(search, commit))
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
-        fix = f"reconcile {source} at a commit that declares attestations, or {choose}"
+        fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose)
     elif search.request.names_state and state.ended_at is not None:
-        fix = f"{choose}, or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        fix = Sentence(
+            choose, ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        )
     elif state.ended_at is not None:
         fix = choose
     elif missing_evidence(state, Requirements(search.requirements.level), search.now):
-        fix = f"{retest_fix(source, state, ())}, or {choose}"
+        fix = Sentence(retest_fix(source, state, ()), ", or ", choose)
     elif not search.request.names_state and search.source_rollback(state):
-        fix = f"wait for a newer state of {source}, or run {named}"
+        fix = Sentence(f"wait for a newer state of {source}, or run ", named)
     elif state.soaked_until(search.now) < search.now:
-        fix = f"check the unfinished run with `nyl status -e {source}`, or {choose}"
+        fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose)
     else:
-        fix = f"wait until the soak time ends, or {choose}"
+        fix = Sentence("wait until the soak time ends, or ", choose)
     return Code.PROMOTE_NO_EVIDENCE, fix
-
-
-def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
-    """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
-    workspace, status = states.workspace, PromotionStatus(path.name, path.from_environment)
-    try:
-        environment = environment_named(workspace, path.to_environment)
-        store, target = states.read(environment)
-        target = store.read_at(revision) if revision else target
-        if record := target.promotions.get(path.name):
-            status = replace(status, record=_summary(record, is_applied(record, target, environment)))
-        if revision:
-            return status
-        if status.record and not status.record.applied:
-            status = replace(status, command=f"nyl reconcile -e {path.to_environment}")
-            stored = target.environment_record
-            if stored and record and record.sequence <= (stored.applied_promotion_sequence or 0):
-                hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."
-                status = replace(status, warnings=(hotfix,))
-        stages, declared = Stages(workspace, partial(read_states, states)), workspace.worktree.promotion_paths
-        source = stages.log(environment_named(workspace, path.from_environment).name).states
-        request, now = PromoteRequest(path.name), workspace.clock.now()
-        search = Search(path, request, source, target.promotions, now, declared, stages)
-        for notice in rejection_notice(search, record, Severity.WARNING) if record and status.command else ():
-            advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
-            status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
-        return _with_pending(status, search)
-    except NylError as error:
-        return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
 
 
 def read_states(states: States, environment: Environment) -> SettledStates:
@@ -454,39 +421,3 @@ def read_states(states: States, environment: Environment) -> SettledStates:
     store, snapshot = states.read(environment)
     store.check_project(snapshot)
     return SettledStates(store, snapshot)
-
-
-def _summary(record: PromotionRecord, applied: bool) -> PromotionSummary:
-    return PromotionSummary(
-        record.sequence,
-        record.source_commit,
-        record.state.desired_commit,
-        applied,
-        record.rollback,
-        record.evidence.level,
-        tuple(record.requested.get("by", ())),
-        record.requested.get("at", ""),
-        record.requested.get("reason", ""),
-    )
-
-
-def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
-    if search.states.current is None:
-        status = replace(status, detail=unsettled_reason(search.states))
-    newest = search.newest
-    if newest is None or search.is_promoted(newest):
-        return status
-    if search.previous and search.previous.pauses:
-        # A newer commit may still contain the change that was rolled back, so never call it ready.
-        waits_for = (*search.missing(newest), "after a rollback, `nyl promote` requires --revision and --reason")
-        return replace(status, waiting=_pending(newest, waits_for))
-    if missing := search.missing(newest):
-        status = replace(status, waiting=_pending(newest, missing))
-    ready = search.find()
-    if ready is None:
-        return status
-    return replace(status, ready=_pending(ready), command=f"nyl promote {status.path}")
-
-
-def _pending(state: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
-    return PendingPromotion(state.settled.source_commit, state.desired_commit, waits_for)

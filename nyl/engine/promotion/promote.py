@@ -13,6 +13,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Problems, Severity
 from nyl.core.pointers import field_path
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest, with_article
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -312,12 +313,13 @@ def _rerun_warnings(
             survey = survey_environment(invocation, invocation.prepare(name), after, evaluates_fingerprints=False)
     except NylError as error:  # The list is only advice, and must not prevent a rollback.
         message = f"Cannot list the scripts that the rollback runs again: {error.diagnostic.message}"
-        return (Diagnostic(Code.PROMOTE_RERUN, message, f"run `nyl plan -e {name}`", Severity.WARNING, name),)
+        plan = Sentence("run ", command("plan", name))
+        return (Diagnostic(Code.PROMOTE_RERUN, message, plan, Severity.WARNING, name),)
     scripts = list(_rerun_scripts(survey))
     if not scripts:
         return ()
     message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
-    fix = f"run `nyl reconcile -e {name}` to roll back"
+    fix = Sentence("run ", command("reconcile", name), " to roll back")
     return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
 
 

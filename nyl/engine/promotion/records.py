@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.prepare.states import States, environment_named
@@ -83,10 +84,12 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
     if state and request.names_state and not record.rollback and (message := search.source_rollback(state)):
-        yield warning(Code.PROMOTE_ROLLBACK, message, f"check `nyl history -e {source}` before you deploy this commit")
+        fix = Sentence("check ", command("history", source), " before you deploy this commit")
+        yield warning(Code.PROMOTE_ROLLBACK, message, fix)
     if state and state.drifts and state.drifts[-1].cleared is None:
         message = f"Environment {source} drifted from the selected state at {state.drifts[-1].found.iso_seconds()}."
-        yield warning(Code.UNIT_DRIFTED, message, f"check `nyl status -e {source}` before you deploy this commit")
+        fix = Sentence("check ", command("status", source), " before you deploy this commit")
+        yield warning(Code.UNIT_DRIFTED, message, fix)
     if request.waives_evidence:
         message = f"--evidence published waives the attestations and soak time that {path.name} requires."
         yield warning(Code.PROMOTE_EVIDENCE_OVERRIDE, message, "omit --evidence to require them")
@@ -100,7 +103,7 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
             yield warning(
                 Code.ATTESTATION_IGNORED,
                 f"--ignore-attestation {entry.scope}/{entry.name} matches no failed attestation of the selected state.",
-                f"check the name with `nyl get states -e {source}`",
+                Sentence("check the name with ", command("get states", source)),
             )
 
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 from msgspec import Struct
 
 from nyl.core.clock import Instant, format_duration
-from nyl.core.text import enumerated
+from nyl.core.sentences import Sentence, listed
 from nyl.engine.promotion.states import Drift, SettledState, scope_label
 from nyl.engine.rules.attestations import document_reports, driver_retest_commands, pending_clause, rerun_advice
 from nyl.engine.rules.versions import FailedAttestation, Rejection, RolledBack, soak_periods
@@ -94,7 +94,7 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
                 rerun_advice(scope, each) for each in document_reports([name], state.unit_attestations.get(scope))
             )
     notes = "".join(f" ({note})" for note in dict.fromkeys(advice) if note)
-    return f"once the tests pass, run {enumerated(dict.fromkeys(commands))}{notes}"
+    return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)
 
 
 def _missing_soak_time(

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
+from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.state.model.documents import Claims, ObservedUnit
 from nyl.units.claims import ABSENT, split_serial
@@ -133,7 +134,8 @@ def execution_error(unit: Claimant, wanted: Claims, owners: Iterable[Claimant]) 
     owner, resource = conflict
     message = f"Unit {unit} claims {resource}, but unit {owner} owns it."
     # Forgetting a unit comes last, because it is wrong for units that were meant to be separate.
-    error = _error(unit, message, f"{_rename(owner, unit)}if the units are separate, {_SEPARATE}; {_hand_over(owner)}")
+    fix = Sentence(f"{_rename(owner, unit)}if the units are separate, {_SEPARATE}; ", _hand_over(owner))
+    error = _error(unit, message, fix)
     error.diagnostic = replace(error.diagnostic, related=owner.address)
     return error
 
@@ -151,7 +153,8 @@ def teardown_error(unit: Claimant, wanted: Claims, users: Iterable[Claimant]) ->
         return None
     user, resource = conflict
     message = f"Tearing down {unit.kind} unit {unit} would destroy {resource}, but {user.kind} unit {user} uses it."
-    return _error(unit, message, f"{_transfer(unit, user)}; to destroy the resources, remove {user.name} first")
+    fix = Sentence(_transfer(unit, user), f"; to destroy the resources, remove {user.name} first")
+    return _error(unit, message, fix)
 
 
 def successor_error(
@@ -190,9 +193,10 @@ def unknown_claims_error(unit: Claimant, new: Claimant, cause: str) -> NylError:
 
 
 def _successor_fix(unit: Claimant, successor: Claimant) -> str:
-    return (
-        f"{_transfer(unit, successor)}; if the units are unrelated, reconcile {successor.name} first or run "
-        f"`nyl teardown -e {unit.environment} --unit {unit.name}`"
+    return Sentence(
+        _transfer(unit, successor),
+        f"; if the units are unrelated, reconcile {successor.name} first or run ",
+        command("teardown", unit.environment, unit=unit.name),
     )
 
 
@@ -218,7 +222,9 @@ def continuity_error(unit: Claimant, found: Mapping[str, str]) -> NylError | Non
         return _error(
             unit,
             f"Unit {unit} was applied to {resource}{f' ({instance})' if instance else ''}, but {problem}.",
-            f"{remedy}; to accept the change and stop tracking the old resource, run `{_forget(unit)} --claims`",
+            Sentence(
+                remedy, "; to accept the change and stop tracking the old resource, run ", _forget(unit, claims=True)
+            ),
             Code.RESOURCE_CHANGED,
         )
     return None
@@ -234,8 +240,11 @@ def _outdated_error(unit: Claimant, found: Mapping[str, str]) -> NylError | None
                 unit,
                 f"Unit {unit} last used serial {serials[instance]} of its state, but {resource} has serial {serial}. "
                 "An older copy may lack resources, which would be created again.",
-                "restore the latest version of the state, or the backend configuration that refers to it; if you "
-                f"restored the older version deliberately, run `{_forget(unit)} --claims`",
+                Sentence(
+                    "restore the latest version of the state, or the backend configuration that refers to it; if you "
+                    "restored the older version deliberately, run ",
+                    _forget(unit, claims=True),
+                ),
                 Code.RESOURCE_CHANGED,
             )
     return None
@@ -244,7 +253,7 @@ def _outdated_error(unit: Claimant, found: Mapping[str, str]) -> NylError | None
 def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylError:
     """Reject a unit with claims while another environment's claims cannot be read."""
     message = f"Cannot check whether environment {environment} owns the resources of unit {unit}."
-    fix = f"restore access to the state of {environment}: {cause.diagnostic.fix}"
+    fix = Sentence(f"restore access to the state of {environment}: ", cause.diagnostic.fix)
     return _error(unit, f"{message} {cause.diagnostic.message}", fix)
 
 
@@ -306,7 +315,7 @@ def _duplicate_error(unit: Claimant, others: Iterable[Claimant]) -> NylError | N
 
 
 def _transfer(old: Claimant, new: Claimant) -> str:
-    return _rename(old, new) + _hand_over(old)
+    return Sentence(_rename(old, new), _hand_over(old))
 
 
 def _rename(old: Claimant, new: Claimant) -> str:
@@ -317,11 +326,13 @@ def _rename(old: Claimant, new: Claimant) -> str:
 
 
 def _hand_over(old: Claimant) -> str:
-    return f"to hand the resources over, run `{_forget(old)}` once a reconcile has recorded that unit as leaving"
+    return Sentence(
+        "to hand the resources over, run ", _forget(old), " once a reconcile has recorded that unit as leaving"
+    )
 
 
-def _forget(unit: Claimant) -> str:
-    return f"nyl state forget -e {unit.environment} --unit {unit.name}"
+def _forget(unit: Claimant, *, claims: bool = False) -> CommandLine:
+    return command("state forget", unit.environment, unit=unit.name, claims=claims)
 
 
 def _error(unit: Claimant, message: str, fix: str, code: Code = Code.RESOURCE_CLAIMED) -> NylError:

@@ -12,10 +12,12 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.requests import no_such_unit
-from nyl.engine.rules.approvals import approve_option
+from nyl.engine.model.stops import Grant
+from nyl.engine.rules.next_steps import approving
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (
     DeletionReason,
@@ -160,11 +162,11 @@ def repair_of(observed: ObservedUnit | None) -> Repair | None:
 
 def repair_approval_warning(environment: str, unit: str, repair: Repair) -> Diagnostic:
     """Build the warning that a resumed unit requires approval."""
+    approve = approving(command("reconcile", environment), unit, Grant(approval=True, has_plan=True))
     return Diagnostic(
         Code.APPROVAL_MISSING,
         f"unit {unit} of {environment} requires approval before it runs again: {repair_approval_reason(repair)}",
-        f"review the change and its digest with `nyl plan -e {environment}`, then run `nyl reconcile -e {environment} "
-        f"{approve_option(unit, _REVIEWED)}`",
+        Sentence("review the change and its digest with ", command("plan", environment), ", then run ", approve),
         Severity.WARNING,
         environment,
         unit,
@@ -199,21 +201,25 @@ def require_repairable(snapshot: StateSnapshot, unit: str, runs_natively: Callab
             snapshot,
             unit,
             f"Unit {unit} of {environment} is not held, so a concurrent run could change it.",
-            f"run `nyl hold -e {environment} --unit {unit} --reason <text>` first",
+            Sentence("run ", command("hold", environment, unit=unit, reason=REASON), " first"),
         )
     if document.unit.uid is None:
         raise _refused(
             snapshot,
             unit,
             f"Cannot repair unit {unit} of {environment}: it has no incarnation.",
-            f"run `nyl resume -e {environment} --unit {unit}`; the next reconcile creates the unit if it is declared",
+            Sentence(
+                "run ",
+                command("resume", environment, unit=unit),
+                "; the next reconcile creates the unit if it is declared",
+            ),
         )
     if not runs_natively(document):
         raise _refused(
             snapshot,
             unit,
             f"Unit {unit} of {environment} is {with_article(document.unit.kind)}, which does not support `nyl exec`.",
-            f"repair it manually, then run `nyl resume -e {environment} --unit {unit}`",
+            Sentence("repair it manually, then run ", command("resume", environment, unit=unit)),
         )
     return document
 

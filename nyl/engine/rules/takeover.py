@@ -14,6 +14,7 @@ from msgspec import Struct, field
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import start_record, without_start, without_void_attempts
 from nyl.engine.rules.decision import is_uncertain
@@ -318,13 +319,14 @@ def _unfinished_units(runs: Mapping[str, RunRef]) -> frozenset[str]:
 def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportDecision) -> Diagnostic:
     uncertain = decision.fate is ImportOutcome.UNCERTAIN
     outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result no longer applies"
-    accept = f"`nyl recover -e {environment} --unit {entry.unit} --accept {entry.run} --reason <text>`"
-    fix = (
-        "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise adopt "
-        f"the result with {accept}, or use --retry instead of --accept to run it again"
-        if uncertain
-        else "no action is needed; the unit runs with its current inputs"
-    )
+    fix = "no action is needed; the unit runs with its current inputs"
+    if uncertain:
+        fix = Sentence(
+            "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise "
+            "adopt the result with ",
+            command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON),
+            ", or use --retry instead of --accept to run it again",
+        )
     return Diagnostic(
         Code.RUN_SUPERSEDED,
         f"run {entry.run} recorded a result for unit {entry.unit} with inputs that have since changed; {outcome}",
@@ -336,14 +338,16 @@ def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportD
 
 
 def _late_warning(environment: str, entry: DeadRunEntry) -> Diagnostic:
-    recover = f"nyl recover -e {environment} --unit {entry.unit}"
-    accept = f"adopt the receipt with `{recover} --accept {entry.run} --reason <text>`, or " if entry.is_receipt else ""
+    fix = Sentence("allow a retry with ", command("recover", environment, unit=entry.unit, retry=True, reason=REASON))
+    if entry.is_receipt:
+        accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
+        fix = Sentence("adopt the receipt with ", accept, ", or ", fix)
     what = "teardown" if entry.work is Work.TEARDOWN else "execution"
     return Diagnostic(
         Code.RUN_LATE_CHECKPOINT,
         f"run {entry.run} recorded {_describe_result(entry)} of unit {entry.unit} after the unit was marked "
         "uncertain; it is kept as evidence and is not applied automatically",
-        f"check the effects of the {what}, then {accept}allow a retry with `{recover} --retry --reason <text>`",
+        Sentence(f"check the effects of the {what}, then ", fix),
         Severity.WARNING,
         environment,
         entry.unit,

@@ -10,6 +10,7 @@ from functools import cached_property
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.engine.model.references import Dependent, cycle_of, dependents_of
 from nyl.engine.prepare.states import ReadState, States
 from nyl.engine.rules.attempts import producers_of
@@ -184,16 +185,18 @@ def are_local(users: Iterable[Dependent]) -> bool:
 def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
     """Return the fix for a teardown that tombstones or other environments block."""
     if are_local(users):
-        return (
-            f"if {users[0]} no longer needs {unit}, forget it first with `nyl state forget -e {environment} --unit "
-            f"{users[0]}`; or pass --allow-dependents to tear {unit} down anyway"
+        return Sentence(
+            f"if {users[0]} no longer needs {unit}, forget it first with ",
+            command("state forget", environment, unit=str(users[0])),
+            f"; or pass --allow-dependents to tear {unit} down anyway",
         )
     if any(user.unit is None for user in users):
         return "restore access to the state that could not be read, then run this command again"
-    options = " ".join(sorted({f"-e {user.environment}" for user in users if user.environment}))
-    return (
-        f"deploy its consumers without {environment}/{unit} first: remove any references to it, and let "
-        f"`nyl reconcile {options}` succeed (add --allow-teardown for removed units); then run this command again"
+    consumers = sorted({user.environment for user in users if user.environment})
+    return Sentence(
+        f"deploy its consumers without {environment}/{unit} first: remove any references to it, and let ",
+        command("reconcile", " -e ".join(consumers)),
+        " succeed (add --allow-teardown for removed units); then run this command again",
     )
 
 

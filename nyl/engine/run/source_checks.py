@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
@@ -212,13 +213,13 @@ def _replaced_override(
     if not units:
         return ()
     hotfix, path = record.source_commit[:12], prepared.environment.source.promotion_path
-    keep = f"merge it and run `nyl promote {path}`" if path else "merge it"
+    keep = Sentence("merge it and run ", command("promote", path=path)) if path else "merge it"
     return (
         Diagnostic(
             Code.SOURCE_OVERRIDE_ENDED,
             f"{name} returns from commit {hotfix}, which was deployed with --source, to {commit[:12]}. "
             f"These units go back: {', '.join(units)}.",
-            f"to keep that commit, {keep}, or run `nyl reconcile -e {name} --source {hotfix}`",
+            Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix)),
             Severity.WARNING,
             name,
         ),
@@ -325,7 +326,7 @@ class _Comparison(Struct, dict=True):
                 Code.SOURCE_MISSING,
                 f"Cannot check for a rollback: {name} was reconciled at commit {self.deployed.commit}, whose history "
                 f"was not found in {self.remote.description}.",
-                f"if {self.commit} is outdated, run `git pull`, then `nyl reconcile -e {name}`",
+                Sentence(f"if {self.commit} is outdated, run `git pull`, then ", command("reconcile", name)),
                 Severity.WARNING,
                 name,
             )
@@ -404,8 +405,11 @@ class _Comparison(Struct, dict=True):
         return NylError(
             Code.SOURCE_SUPERSEDED,
             f"Source commit {self.commit} {relation} {self.deployed.commit}, at which {name} was already reconciled.",
-            f"{step} (in CI, run the newest commit's job); to roll back on purpose, run "
-            f"`nyl reconcile -e {name} --source {self.commit}`",
+            Sentence(
+                step,
+                " (in CI, run the newest commit's job); to roll back on purpose, run ",
+                command("reconcile", name, source=self.commit),
+            ),
             environment=name,
             location=self.environment.location,
         )

@@ -213,7 +213,7 @@ def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run
         fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
     elif has_run:
         fix = Sentence(
-            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and ",
+            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and "
             "keep the resources with ",
             command("state forget", environment, unit=old),
         )

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.git.partial_clones import hand_over
 from nyl.git.updates import RefUpdate
 from nyl.state.init import check_free, was_state_deleted
@@ -101,7 +102,11 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, wanted: Fil
             raise NylError(
                 Code.STATE_EXISTS,
                 f"The state of {record.environment} on {' and '.join(target.refs.state)} is already in use.",
-                f"check `nyl status -e {name}`; to merge two environments, declare both and move units with --unit",
+                Sentence(
+                    "check ",
+                    command("status", name),
+                    "; to merge two environments, declare both and move units with --unit",
+                ),
                 environment=name,
             )
     return list(tree)

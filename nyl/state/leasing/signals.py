@@ -11,6 +11,7 @@ from nyl.core.clock import Instant, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.ids import new_nonce
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.git.config import Identity
 from nyl.git.updates import RefStatus, RefUpdate
@@ -165,7 +166,7 @@ def _already_broken_error(refs: StateRefs, broken: Break) -> NylError:
         Code.LEASE_UNBREAKABLE,
         f"The lease of {environment} was already broken by {broken.by}, and run {broken.run} has not been imported "
         "yet.",
-        f"run `nyl recover -e {environment}` to import it, or `nyl reconcile -e {environment}`",
+        Sentence("run ", command("recover", environment), " to import it, or ", command("reconcile", environment)),
         environment=environment,
     )
 
@@ -176,7 +177,7 @@ def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
         Code.LEASE_UNBREAKABLE,
         f"The lease of {environment} is held by run {holder.run} ({holder.operation}) by {holder.runner}, not by run "
         f"{run}. It was not broken.",
-        f"wait for that run to finish, or check it with `nyl lease show -e {environment}`",
+        Sentence("wait for that run to finish, or check it with ", command("lease show", environment)),
         environment=environment,
     )
 

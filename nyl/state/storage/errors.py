@@ -6,6 +6,7 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.git.remote.remotes import explain_push_failure
 from nyl.git.updates import PushResult, RefStatus, RefStore
 from nyl.state.model.lease import Holder, LeaseAssessment, LeaseAvailability
@@ -20,7 +21,8 @@ def history_unavailable(refs: StateRefs, remote: str) -> NylError:
     return NylError(
         Code.SOURCE_MISSING,
         f"This clone is shallow, and the earlier state history of {refs.environment} is not available from {remote}.",
-        f"fetch it with `nyl state check -e {refs.environment}` without --local, or use a full clone",
+        # A plain string, because a typed command would get --local.
+        f"fetch it with {command('state check', refs.environment)} without --local, or use a full clone",
         environment=refs.environment,
     )
 
@@ -31,9 +33,13 @@ def state_missing(refs: StateRefs, what: str) -> NylError:
     return NylError(
         Code.STATE_MISSING,
         f"The state of {environment} {what}.",
-        f"if {environment} was deployed before, restore its state branches or correct the Environment's `spec.state`; "
-        f"if you renamed the environment, run `nyl state move -e {environment} --from-environment <old name>`; "
-        f"if it is new, run `nyl state init -e {environment}`",
+        Sentence(
+            f"if {environment} was deployed before, restore its state branches or correct the Environment's "
+            "`spec.state`; if you renamed the environment, run ",
+            command("state move", environment, from_environment="<old name>"),
+            "; if it is new, run ",
+            command("state init", environment),
+        ),
         environment=environment,
     )
 
@@ -45,9 +51,12 @@ class NotInitialized(NylError):
         super().__init__(
             Code.STATE_MISSING,
             f"The state of {environment} is not initialized {where}.",
-            f"run `nyl state init -e {environment}` if {environment} is new; if it was deployed before, restore its "
-            f"state branches, correct `spec.state`, or after a rename run `nyl state move -e {environment} "
-            "--from-environment <old name>`",
+            Sentence(
+                "run ",
+                command("state init", environment),
+                f" if {environment} is new; if it was deployed before, restore its state branches, correct "
+                f"`spec.state`, or after a rename run `nyl state move -e {environment} --from-environment <old name>`",
+            ),
             environment=environment,
         )
 
@@ -62,8 +71,11 @@ def state_moved(refs: StateRefs, moved: Mapping[str, Any]) -> NylError:
         Code.STATE_MOVED,
         f"The state of {environment} was moved by {moved.get('by', 'an unknown user')} at "
         f"{moved.get('at', 'an unknown time')}. New location: {where}.",
-        f"check out a revision in which `spec.state` of Environment {current} points to the new location; to create a "
-        f"new state here instead, run `nyl state init -e {environment} --fresh`",
+        Sentence(
+            f"check out a revision in which `spec.state` of Environment {current} points to the new location; to "
+            "create a new state here instead, run ",
+            command("state init", environment, fresh=True),
+        ),
         environment=environment,
     )
 
@@ -83,7 +95,7 @@ def lease_wait_cancelled(refs: StateRefs) -> NylError:
     return NylError(
         Code.RUN_CANCELLED,
         f"The run of {refs.environment} was cancelled while it waited for the lease; it changed nothing.",
-        f"see who holds it with `nyl lease show -e {refs.environment}`, then run the command again",
+        Sentence("see who holds it with ", command("lease show", refs.environment), ", then run the command again"),
         environment=refs.environment,
     )
 
@@ -117,12 +129,17 @@ def lease_unavailable(tips: RefTips, claim: LeaseAssessment) -> LeaseUnavailable
             holder,
             Code.LEASE_HELD,
             f"{environment} is held by {who}, until {holder.deadline.iso_offset()}",
-            "wait for that run to finish, pass --wait-lease <duration>, or run `nyl lease break` if its runner is gone"
-            f": `nyl lease break -e {environment} --run {holder.run} --reason <text>`",
+            Sentence(
+                "wait for that run to finish, pass --wait-lease <duration>, or run `nyl lease break` if its runner "
+                "is gone: ",
+                command("lease break", environment, run=holder.run, reason=REASON),
+            ),
         )
-    fix = (
-        f"run `nyl recover -e {environment}` to import it (a `nyl reconcile` or `nyl teardown` of {environment} "
-        "imports it too), then run this command again"
+    fix = Sentence(
+        "run ",
+        command("recover", environment),
+        f" to import it (a `nyl reconcile` or `nyl teardown` of {environment} imports it too), then run this "
+        "command again",
     )
     if claim.status is LeaseAvailability.BROKEN:
         return LeaseUnavailable(
@@ -223,8 +240,11 @@ def lease_lost(refs: StateRefs, run: str, saved: bool) -> NylError:
     return NylError(
         Code.LEASE_LOST,
         f"run {run} no longer holds the lease of {refs.environment}; it wrote nothing to the state refs{kept}",
-        f"run `nyl status -e {refs.environment}` to see the current holder; the next run imports this run's saved "
-        "results",
+        Sentence(
+            "run ",
+            command("status", refs.environment),
+            " to see the current holder; the next run imports this run's saved results",
+        ),
         environment=refs.environment,
     )
 
@@ -279,7 +299,11 @@ def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], 
         Code.STATE_DIVERGED,
         f"The state of {environment} was deleted from {remote.description}: it has no {' and no '.join(absent)}, but "
         f"{evidence}.",
-        f"{restore}; to start over and run every unit again, {remove}run `nyl state init -e {environment} --fresh`",
+        Sentence(
+            restore,
+            f"; to start over and run every unit again, {remove}run ",
+            command("state init", environment, fresh=True),
+        ),
         environment=environment,
     )
 
@@ -290,8 +314,11 @@ def started_over(refs: StateRefs, run: str) -> Diagnostic:
         Code.STATE_DIVERGED,
         f"{refs.environment} had an earlier state: its run {run} left results, but its branches no longer exist. Units "
         "without a result in that run will run again.",
-        f"before you reconcile, {_restore_elsewhere(refs)}; to continue with the new state, hold any unit that must "
-        "not run again",
+        Sentence(
+            "before you reconcile, ",
+            _restore_elsewhere(refs),
+            "; to continue with the new state, hold any unit that must not run again",
+        ),
         Severity.WARNING,
         refs.environment,
     )
@@ -305,9 +332,11 @@ def branches_disagree(
         f"restore it with {restore_commands(remote, {found.behind: known}, now)}" if known else _restore_elsewhere(refs)
     )
     if found.matching and not known:
-        fix += (
-            "; if no copy exists, discard the later commits on the other branch too with "
-            f"{restore_commands(remote, {found.ahead: found.matching}, now)}, and hold any unit that must not run again"
+        fix = Sentence(
+            fix,
+            "; if no copy exists, discard the later commits on the other branch too with ",
+            restore_commands(remote, {found.ahead: found.matching}, now),
+            ", and hold any unit that must not run again",
         )
     return NylError(
         Code.STATE_DIVERGED,
@@ -325,9 +354,10 @@ def restore_commands(remote: RefStore, commits: Mapping[str, str], now: Mapping[
 
 
 def _restore_elsewhere(refs: StateRefs) -> str:
-    return (
-        f"restore it from a backup, or run `nyl state check -e {refs.environment}` in a full clone that has the lost "
-        "commits, and then the push that it prints"
+    return Sentence(
+        "restore it from a backup, or run ",
+        command("state check", refs.environment),
+        " in a full clone that has the lost commits, and then the push that it prints",
     )
 
 
@@ -352,9 +382,13 @@ def foreign_run(refs: StateRefs, found: RunRef) -> NylError:
         Code.RUN_FOREIGN,
         f"Run {run.run} by {run.runner} left results on {refs.run(run.run)}, but they belong to another state "
         f"({where}). They were not imported.",
-        f"run `nyl recover -e {environment}` in the project that owns that state, then give one of the two "
-        "Environments a separate `spec.state.coordinationRefPrefix`; if that project no longer exists, change only "
-        "this project's prefix, which leaves the results in place",
+        Sentence(
+            "run ",
+            command("recover", environment),
+            " in the project that owns that state, then give one of the two Environments a separate "
+            "`spec.state.coordinationRefPrefix`; if that project no longer exists, change only this project's "
+            "prefix, which leaves the results in place",
+        ),
         environment=environment,
     )
 
@@ -376,8 +410,10 @@ def not_copied(refs: StateRefs, where: str) -> NylError:
     return NylError(
         Code.STATE_MISSING,
         f"The state of {environment} was never read or initialised in {where}.",
-        "run the command once without --local while the remote is reachable, or create a local state with `nyl state "
-        f"init -e {environment} --local`",
+        Sentence(
+            "run the command once without --local while the remote is reachable, or create a local state with ",
+            command("state init", environment, local=True),
+        ),
         environment=environment,
     )
 
@@ -407,14 +443,18 @@ def local_lease_unavailable(refs: StateRefs, claim: LeaseAssessment) -> NylError
         return NylError(
             Code.LEASE_BROKEN,
             f"a lease on the local copy of {environment} was broken, and {who} has not been imported yet",
-            f"run `nyl recover -e {environment} --local` to import it, then run this command again",
+            Sentence("run ", command("recover", environment, local=True), " to import it, then run this command again"),
             environment=environment,
         )
     return NylError(
         Code.LEASE_HELD,
         f"the local copy of {environment} is held by {who}, until {holder.deadline.iso_offset()}",
-        f"wait for that run to finish, or, if it is gone, run `nyl lease break -e {environment} --local --run "
-        f"{holder.run} --reason <text>` and `nyl recover -e {environment} --local`",
+        Sentence(
+            "wait for that run to finish, or, if it is gone, run ",
+            command("lease break", environment, local=True, run=holder.run, reason=REASON),
+            " and ",
+            command("recover", environment, local=True),
+        ),
         environment=environment,
     )
 
@@ -426,9 +466,12 @@ def remote_moved(refs: StateRefs, ref: str, tip: str, remote: str) -> NylError:
         Code.STATE_UNPUBLISHED,
         f"The local work on {environment} does not contain {ref} ({tip}) of {remote}. It cannot be imported, because "
         "it creates, moves, deletes or manually edits a state. Nothing was published.",
-        f"review the local work with `nyl history -e {environment} --local`, then drop it with `nyl state reset -e "
-        f"{environment} --reason <text>`, which lists the affected units and keeps the commits; before you reconcile, "
-        "hold any unit that must not run again",
+        Sentence(
+            "review the local work with ",
+            command("history", environment, local=True),
+            f", then drop it with `nyl state reset -e {environment} --reason <text>`, which lists the affected units "
+            "and keeps the commits; before you reconcile, hold any unit that must not run again",
+        ),
         environment=environment,
     )
 

@@ -7,6 +7,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.git.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.state.model.commit_message import ENVIRONMENT, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.snapshot import StateSnapshot, environment_names
@@ -106,7 +107,7 @@ def read_at(access: StateAccess, tips: RefTips, revision: str) -> StateSnapshot:
         raise NylError(
             Code.SOURCE_MISSING,
             f"{revision} is not a commit on {' or '.join(access.refs.state)}.",
-            f"pass a commit from `nyl history -e {access.refs.environment}`",
+            Sentence("pass a commit from ", command("history", access.refs.environment)),
             environment=access.refs.environment,
         )
     if len(sides) == len(access.refs.state):

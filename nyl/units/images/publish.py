@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from nyl.core.clock import format_duration
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.ignoring import IgnoreFileInvalid
@@ -243,8 +244,11 @@ def _warn_if_untagged(unit: ResolvedUnit, context: ExecutionContext, receipt: Re
     if not any(image and image.digest == digest for image in images):
         context.warn(
             f"Image {registry.repository.name}@{digest} has lost its tags, so garbage collection may delete it.",
-            f"tag it as {digest_tag(digest)}, or run `nyl reconcile -e {unit.environment} --unit {unit.name} "
-            "--reapply --reason TEXT`, which tags it and builds a new image",
+            Sentence(
+                f"tag it as {digest_tag(digest)}, or run ",
+                command("reconcile", unit.environment, unit=unit.name, reapply=True, reason="TEXT"),
+                ", which tags it and builds a new image",
+            ),
         )
 
 

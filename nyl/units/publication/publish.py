@@ -12,6 +12,7 @@ from nyl.core.canonical import digest
 from nyl.core.clock import format_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.declared.declarations import declared_target
@@ -272,8 +273,8 @@ class _Publication:
 def _fix(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:
     if diagnostic.code is not Code.TREE_EDITED:
         return diagnostic.fix
-    command = f"nyl reconcile -e {unit.environment} --unit {unit.name} --reapply --reason <text>"
-    return f"make the change in the source and revert it on the branch, or overwrite it with `{command}`"
+    reapply = command("reconcile", unit.environment, unit=unit.name, reapply=True, reason=REASON)
+    return Sentence("make the change in the source and revert it on the branch, or overwrite it with ", reapply)
 
 
 def _plan_lines(tree: RenderedTree, update: TreeUpdate) -> Iterator[str]:

@@ -11,6 +11,7 @@ from nyl.core.canonical import digest
 from nyl.core.clock import Instant, format_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.declared.declarations import declared_target
@@ -161,14 +162,16 @@ class _Teardown:
         if is_seen:
             wait = replace(wait, seen_in=self._cluster or "")
         # Record the wait before observing, so that the Applications' names cannot be lost.
-        return Waiting(why_it_waits(self._policy, wait, None, self._confirm_command), wait.progress, again=observes)
+        return Waiting(
+            why_it_waits(self._policy, wait, None, self._confirm_command.line), wait.progress, again=observes
+        )
 
     def _poll(self, wait: Wait) -> Over | Waiting:
         began = time.monotonic()
         wait, status = self._observe(wait)
         result = over_by_policy(self._policy, wait, self._now(), status)
         if result is None:
-            return Waiting(why_it_waits(self._policy, wait, status, self._confirm_command), wait.progress)
+            return Waiting(why_it_waits(self._policy, wait, status, self._confirm_command.line), wait.progress)
         if wait.confirmed or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return result
         # The unit may have been held in the meantime. The engine checks that before calling again.
@@ -189,8 +192,11 @@ class _Teardown:
         if status.problem:
             self._context.warn(
                 f"Cannot check whether the Applications of {self._unit.spec['target']} were deleted: {status.problem}.",
-                "give kubectl access to the cluster that runs Argo CD through `live.context`, or check that the "
-                f"workloads are deleted and run `{self._confirm_command}`",
+                Sentence(
+                    "give kubectl access to the cluster that runs Argo CD through `live.context`, or check that "
+                    "the workloads are deleted and run ",
+                    self._confirm_command,
+                ),
             )
         return wait, status
 
@@ -235,8 +241,8 @@ class _Teardown:
             withdraw(tree.published, removal, tree.target.name, committer, lambda: not stop.requested)
 
     @property
-    def _confirm_command(self) -> str:
-        return f"nyl teardown -e {self._unit.environment} --unit {self._unit.name} --confirm-removed"
+    def _confirm_command(self) -> CommandLine:
+        return command("teardown", self._unit.environment, unit=self._unit.name, confirm_removed=True)
 
     def _now(self) -> Instant:
         return Instant(self._source.committer().seconds * 1_000_000_000)

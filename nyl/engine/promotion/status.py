@@ -1,0 +1,92 @@
+"""Report the recorded and pending promotions of a target environment."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from nyl.core.diagnostics import NylError, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.results import EnvironmentReport, PendingPromotion, PromotionStatus, PromotionSummary
+from nyl.engine.prepare.states import States, environment_named
+from nyl.engine.promotion.decision import PromoteRequest, Search, is_applied, read_states, rejection_notice
+from nyl.engine.promotion.stages import Stages
+from nyl.engine.promotion.states import SettledState, unsettled_reason
+from nyl.project.resources import PromotionPath
+from nyl.state.model.promotions import PromotionRecord
+
+
+def with_promotions(
+    states: States, sections: Sequence[EnvironmentReport], revision: str | None
+) -> tuple[EnvironmentReport, ...]:
+    """Add the status of the paths that lead to each environment. This never changes the exit code."""
+    paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
+    states.batch([*paths, *(path.from_environment for incoming in paths.values() for path in incoming)])
+    return tuple(
+        replace(section, promotions=tuple(_status(states, path, revision) for path in paths[section.environment]))
+        for section in sections
+    )
+
+
+def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
+    """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
+    workspace, status = states.workspace, PromotionStatus(path.name, path.from_environment)
+    try:
+        environment = environment_named(workspace, path.to_environment)
+        store, target = states.read(environment)
+        target = store.read_at(revision) if revision else target
+        if record := target.promotions.get(path.name):
+            status = replace(status, record=_summary(record, is_applied(record, target, environment)))
+        if revision:
+            return status
+        if status.record and not status.record.applied:
+            status = replace(status, command=Sentence(command("reconcile", path.to_environment)))
+            stored = target.environment_record
+            if stored and record and record.sequence <= (stored.applied_promotion_sequence or 0):
+                hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."
+                status = replace(status, warnings=(hotfix,))
+        stages, declared = Stages(workspace, partial(read_states, states)), workspace.worktree.promotion_paths
+        source = stages.log(environment_named(workspace, path.from_environment).name).states
+        request, now = PromoteRequest(path.name), workspace.clock.now()
+        search = Search(path, request, source, target.promotions, now, declared, stages)
+        for notice in rejection_notice(search, record, Severity.WARNING) if record and status.command else ():
+            advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
+            status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
+        return _with_pending(status, search)
+    except NylError as error:
+        return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
+
+
+def _summary(record: PromotionRecord, applied: bool) -> PromotionSummary:
+    return PromotionSummary(
+        record.sequence,
+        record.source_commit,
+        record.state.desired_commit,
+        applied,
+        record.rollback,
+        record.evidence.level,
+        tuple(record.requested.get("by", ())),
+        record.requested.get("at", ""),
+        record.requested.get("reason", ""),
+    )
+
+
+def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
+    if search.states.current is None:
+        status = replace(status, detail=unsettled_reason(search.states))
+    newest = search.newest
+    if newest is None or search.is_promoted(newest):
+        return status
+    if search.previous and search.previous.pauses:
+        # A newer commit may still contain the change that was rolled back, so never call it ready.
+        waits_for = (*search.missing(newest), "after a rollback, `nyl promote` requires --revision and --reason")
+        return replace(status, waiting=_pending(newest, waits_for))
+    if missing := search.missing(newest):
+        status = replace(status, waiting=_pending(newest, missing))
+    ready = search.find()
+    if ready is None:
+        return status
+    return replace(status, ready=_pending(ready), command=Sentence(command("promote", path=status.path)))
+
+
+def _pending(state: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
+    return PendingPromotion(state.settled.source_commit, state.desired_commit, waits_for)
