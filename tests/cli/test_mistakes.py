@@ -10,6 +10,7 @@ from nyl.cli.root import root
 from nyl.cli.shared.output import diagnose
 from nyl.core.diagnostics import NylError
 from nyl.core.schemas import Validator
+from nyl.core.sentences import CommandLine, parts_of
 from nyl.core.yaml.io import load_documents
 from nyl.project.config import load_config
 from nyl.units.remedies import remedy
@@ -208,6 +209,11 @@ def test_a_remote_without_a_default_branch_suggests_protected_refs(world: World)
 )
 def test_the_step_for_a_recorded_failure_names_what_to_change(message: str, step: str) -> None:
     assert remedy(message).endswith(step)
+
+
+def test_the_step_for_a_recorded_lock_has_a_typed_command() -> None:
+    *_, unlock = parts_of(remedy("the state is locked; run `nyl force-unlock -e dev --unit db 'a b'`"))
+    assert unlock == CommandLine("force-unlock", "dev", (("unit", "db"),), "'a b'")
 
 
 def test_following_the_fixes_makes_a_failing_command_succeed(world: World) -> None:

@@ -36,10 +36,11 @@ def _texts(node: ast.expr) -> Iterator[str]:
 
 
 def untyped_commands(source: str) -> list[int]:
-    """The lines of the strings, other than docstrings and help texts, that have a command in backticks."""
+    """The lines of the strings, other than docstrings, help texts and patterns, that have a command in backticks."""
     nodes = list(ast.walk(ast.parse(source)))
     exempt = {node.value for node in nodes if isinstance(node, ast.Expr)}
     exempt |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "help"}
+    exempt |= {node.args[0] for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) == "re.compile"}
     strings = (node for node in nodes if isinstance(node, ast.Constant | ast.JoinedStr) and node not in exempt)
     return sorted({node.lineno for node in strings if any(map(UNTYPED_COMMAND.search, _texts(node)))})
 
