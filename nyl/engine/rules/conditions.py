@@ -25,6 +25,13 @@ def condition_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
     return _held_warning(environment, unit) if stop.cause is Cause.HELD and unit.detail else None
 
 
+def former_incarnation_warning(environment: str, unit: str, stop: Stop) -> Diagnostic:
+    """Return the warning for a unit that waits for a deletion, which --unit skips."""
+    message = Sentence(f"unit {unit} cannot start: ", stop.text)
+    fix = Sentence("run ", command("reconcile", environment), ", because a run of selected units deletes nothing")
+    return Diagnostic(Code.TEARDOWN_PENDING, message, fix, Severity.WARNING, environment, unit)
+
+
 def about_teardown(warning: Diagnostic) -> Diagnostic:
     """Make clear that a retry destroys the unit although it is declared again."""
     if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED):
