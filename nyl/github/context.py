@@ -23,6 +23,7 @@ PULL_REQUEST_TARGET = "pull_request_target"
 
 _ATTEMPT = re.compile(r"[1-9][0-9]{0,8}")
 _GENERATED = ("nyl-approve", "nyl-operate", "nyl-promote", "nyl-reconcile")
+_INPUT = re.compile(r"\binputs\.([\w-]+)")
 _OPTIONS = re.compile(r"^\s*options:(\s*\[[^\]]*|(?:\s+- [\w-]+.*)+)", re.MULTILINE)
 """The choices of a workflow's first `choice` input, as a flow or block sequence."""
 
@@ -103,17 +104,28 @@ class ActionsContext(Struct, frozen=True):
         )
 
 
-def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> tuple[dict[str, str], frozenset[str]]:
-    """Return the page of each generated workflow in the checkout by name, and the operations of `nyl-operate`."""
+class GeneratedWorkflows(Struct, frozen=True):
+    """The page and the inputs of each generated workflow by name, and the operations of `nyl-operate`."""
+
+    pages: Mapping[str, str]
+    inputs: Mapping[str, frozenset[str]]
+    operations: frozenset[str]
+
+
+def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
+    """Read the generated workflows in the checkout, which an earlier release may have written."""
     folder = Path(environ.get("GITHUB_WORKSPACE") or ".", ".github", "workflows")
-    pages, operations = dict[str, str](), frozenset[str]()
+    pages: dict[str, str] = {}
+    inputs: dict[str, frozenset[str]] = {}
+    operations = frozenset[str]()
     for name in _GENERATED:
         with suppress(OSError):
             text = (folder / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
             pages[name] = f"{context.server_url}/{context.repository}/actions/workflows/{name}.yml"
+            inputs[name] = frozenset(_INPUT.findall(text))
             if name == "nyl-operate" and (options := _OPTIONS.search(text)):
                 operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
-    return pages, operations
+    return GeneratedWorkflows(pages, inputs, operations)
 
 
 def configured_api_url(environ: Mapping[str, str], server_url: str | None) -> str:

@@ -344,13 +344,16 @@ def _context(environ: Mapping[str, str]) -> "MarkdownContext":
     if run is None or not run.repository:
         return MarkdownContext()
     request = run.pull_request
+    workflows = generated_workflows(run, environ)
     return MarkdownContext(
         (request.head_sha if request else None) or "",
         (request.base_sha if request else None) or "",
         run.run_url if run.run_id else "",
         (request.base_ref if request else None) or "",
         approve_workflow_url(environ),
-        *generated_workflows(run, environ),
+        workflows.pages,
+        workflows.operations,
+        workflows.inputs,
     )
 
 

@@ -139,6 +139,8 @@ class MarkdownContext(Struct, frozen=True):
     """The URL of each generated workflow that the repository has, by a name such as `nyl-operate`."""
     operations: frozenset[str] = frozenset()
     """The operations that `nyl-operate` offers."""
+    workflow_inputs: Mapping[str, frozenset[str]] = {}
+    """The inputs of each generated workflow. Those of earlier releases have fewer."""
 
     @property
     def in_workflow(self) -> bool:
