@@ -107,7 +107,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     details: Mapping[str, object] = {}
     """Additional summary fields, such as sourceOverride."""
     repeated: CommandLine | None = None
-    """The command that continues the teardown, if it has options that a reconcile would not remember."""
+    """The command that continues the teardown, if a reconcile would not remember the request or its options."""
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
@@ -220,6 +220,7 @@ class TeardownRun(Run):
         self._environment = environment
         self._approvals = approvals
         self._approver = approver
+        self._rejected = frozenset[str]()
         now = workspace.clock.now()
         self._intent = TeardownIntent(
             TeardownRequested(str(identity), now, request.reason or "teardown", request.confirm_removed),
@@ -259,7 +260,8 @@ class TeardownRun(Run):
         teardowns = self._lifecycle.agenda(self._ledger, self._units)
         yield teardowns
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied]
-        self._ledger.take_back(rejected_teardowns(teardowns.decide(), denied), before)
+        self._rejected = rejected_teardowns(teardowns.decide(), denied)
+        self._ledger.take_back(self._rejected, before)
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)
@@ -274,7 +276,7 @@ class TeardownRun(Run):
             named=self._units,
             requested=self._intent.requested,
             details=details,
-            repeated=_repeated(self._request),
+            repeated=_repeated(self._request, is_rejected=bool(self._rejected)),
         )
 
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:
@@ -327,14 +329,15 @@ class TeardownRun(Run):
         }
 
 
-def _repeated(request: TeardownRequest) -> CommandLine | None:
-    if not (request.source or request.allow_dependents or request.allow_incomplete):
+def _repeated(request: TeardownRequest, *, is_rejected: bool) -> CommandLine | None:
+    if not (is_rejected or request.source or request.allow_dependents or request.allow_incomplete):
         return None
     return command(
         "teardown",
         request.environment,
         unit=request.units,
         all=request.everything,
+        hold=request.hold,
         source=request.source and shlex.quote(request.source),
         allow_dependents=request.allow_dependents,
         allow_incomplete=request.allow_incomplete,

@@ -37,19 +37,29 @@ def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | 
 def teardown_step(
     environment: str, unit: str, stop: Stop, shown_digest: str | None = None, request: CommandLine | None = None
 ) -> str:
-    """Return how to start a stopped teardown. `request` is the `nyl teardown` command to repeat, if any."""
+    """Return how to start a stopped teardown. `request` is the command to repeat, if a plain reconcile will not do."""
     grant = stop.lifted_by
     if grant is None:
         return _without_consent(environment, stop)
     run = request or command("reconcile", environment, leaving=stop.cause in _UNREVIEWED)
-    if grant.teardown and stop.cause is Cause.TEARDOWN_NOT_ALLOWED:
-        run = run.with_options(allow_teardown=True)
-    elif grant.teardown:
+    if grant.teardown and not run.has("allow-teardown"):
         run = run.with_options(allow_teardown_of=unit)
-    plan = command("plan", environment)
-    if request is not None:
-        plan = plan.with_options(teardown=True, unit=request.values("unit"), all=request.has("all"))
+    if run.name == "teardown":
+        plan = command("plan", environment, teardown=True, unit=run.values("unit"), all=run.has("all"))
+    else:
+        # Only a preview plans the teardown of a unit that is still in use.
+        plan = command("plan", environment, preview=run.has("allow-dependents"))
     return _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
+
+
+def allowing_command(environment: str, grant: Grant | None, others: Iterable[Grant]) -> CommandLine:
+    """Return the reconcile for a teardown that waits for --allow-teardown, which also starts the `others`.
+
+    The step of a unit without a plan includes no review, so it omits the option if another teardown has a plan.
+    """
+    is_reviewed = grant is not None and grant.has_plan
+    hides_plan = not is_reviewed and any(other.teardown and other.has_plan for other in others)
+    return command("reconcile", environment, allow_teardown=not hides_plan)
 
 
 def approving(run: CommandLine, unit: str, grant: Grant, shown_digest: str | None = None) -> CommandLine:
@@ -105,12 +115,9 @@ def _without_consent(environment: str, stop: Stop) -> str:
 def _reviewed(run: CommandLine, plan: CommandLine, grant: Grant, *, is_shown: bool) -> str:
     if is_shown:
         return Sentence("review the reported plan, then run ", run)
-    if not grant.approval:
-        return Sentence("run ", run)
-    if not grant.has_plan:
+    if grant.has_plan and (grant.approval or grant.teardown):
+        subject = "the change and its digest" if grant.approval else "the teardown"
+        return Sentence(f"review {subject} ", Phrase("with ", in_workflow="in "), plan, ", then run ", run)
+    if grant.approval:
         return Sentence("review the unit, then run ", run)
-    where: object = Sentence("with ", plan)
-    if run.name == "reconcile" and not grant.reapply:
-        summary = Sentence("in the summary of ", command("reconcile", run.environment))
-        where = Phrase(Sentence(where), in_workflow=summary)
-    return Sentence("review the change and its digest ", where, ", then run ", run)
+    return Sentence("run ", run)

@@ -188,7 +188,6 @@ def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> s
         return Sentence(
             f"if {users[0]} no longer needs {unit}, forget it first with ",
             command("state forget", environment, unit=str(users[0])),
-            f"; or pass --allow-dependents to tear {unit} down anyway",
         )
     if any(user.unit is None for user in users):
         return "restore access to the state that could not be read, then run this command again"

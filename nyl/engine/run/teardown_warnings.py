@@ -4,17 +4,17 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import CommandLine, Phrase, Sentence, command
+from nyl.core.sentences import Clauses, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import Leaving, LeavingEffect
-from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.attempts import attempts_of, is_unproven
 from nyl.engine.rules.claims import recorded_owner
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted
-from nyl.engine.rules.next_steps import DIGEST, teardown_step
+from nyl.engine.rules.next_steps import allowing_command, teardown_step
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus, how_to_keep
 from nyl.engine.run.dependents import are_local, dependents_fix
 from nyl.engine.run.leaving import is_tombstone
@@ -152,7 +152,7 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
         if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
             yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
         elif failure:
-            yield _not_started(environment, document, failure)
+            yield _not_started(environment, document, failure, decision)
         if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
             yield from _script_warnings(document, deletions.observed_of(name))
         if deletions.overrides_declaration(name):
@@ -186,18 +186,19 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
         case Cause.NEWER_COMMIT:
             return tip_warning(environment, Sentence(f"unit {unit} stays in {environment}: ", stop.text), unit)
         case Cause.TEARDOWN_NOT_ALLOWED:
-            message, fix = _unpermitted(environment, unit, document, stop)
+            grants = (each.grant for each in deletions.record.decisions.values() if each.grant)
+            message, fix = _unpermitted(document, stop, allowing_command(environment, stop.lifted_by, grants))
         case Cause.SHARED_RESOURCES | Cause.NEVER_SUCCEEDED:
             message, fix = _unrequested(environment, unit, stop)
         case Cause.LEAVING_CONSUMER:
             message, fix = _behind(environment, unit, document, decision)
         case Cause.TEARDOWN_WAIT:
-            message, fix = _waiting(environment, unit, document, decision)
+            message, fix = _waiting(environment, unit, decision)
         case Cause.IN_USE:
             message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
-            fix = _consumers_fix(deletions, unit, decision.dependents)
+            fix = _consumers_fix(deletions, unit, decision.dependents, request)
         case Cause.INCOMPLETE_TEARDOWN:
-            message, fix = _unready(environment, unit, document)
+            message, fix = _unready(document, decision, request)
         case _:
             message = _unapproved(environment, unit, stop)
             stopped = deletions.ledger.stopped.get(unit)
@@ -206,8 +207,9 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
     return Diagnostic(_WAITS[decision.status], message, fix, Severity.WARNING, environment, unit)
 
 
-def _unpermitted(environment: str, unit: str, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
-    tear_down = Sentence(teardown_step(environment, unit, stop), " to tear it down")
+def _unpermitted(document: DesiredUnit, stop: Stop, run: CommandLine) -> tuple[str, str]:
+    environment, unit = document.unit.environment, document.unit.name
+    tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear it down")
     if _changed_kind(document):  # NYL-UNIT-KIND-CHANGE says how to keep the resources
         why, fix = "changed its kind", tear_down
     else:
@@ -271,13 +273,16 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> It
         )
 
 
-def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent]) -> str:
+def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent], request: CommandLine | None) -> str:
     """Return the fix for a teardown that remaining units stop."""
     environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
     fix = dependents_fix(environment, unit, users)
+    anyway = _despite_dependents(deletions.record.documents[unit], decisions[unit], request)
     if unit in deletions.record.overridable:
-        return Sentence(fix, ", or pass --allow-dependents to tear it down anyway")
-    for user in map(str, users) if are_local(users) else ():
+        return Clauses(fix, anyway)
+    if not are_local(users):
+        return fix
+    for user in map(str, users):
         if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
             return Sentence(
                 f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; to tear it down "
@@ -291,9 +296,26 @@ def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent]) 
                 command("status", environment),
                 " shows what it waits for), and the same ",
                 command("reconcile", environment, allow_teardown=True),
-                f" tears {unit} down; or pass --allow-dependents to tear it down anyway",
+                f" tears {unit} down; ",
+                anyway,
             )
-    return fix
+    return Clauses(Sentence(fix, ", then run ", request or command("reconcile", environment)), anyway)
+
+
+def _despite_dependents(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> str:
+    environment = document.unit.environment
+    # A teardown with unmet requirements gets this far only with --allow-incomplete.
+    run = request or command("reconcile", environment, allow_incomplete=bool(document.readiness))
+    grant = decision.grant
+    if request is not None:  # `nyl plan --teardown` does not plan a unit that is in use, so it shows no digest
+        grant = Grant()
+    return Sentence("to tear it down anyway, ", _retry(document, grant, run.with_options(allow_dependents=True)))
+
+
+def _retry(document: DesiredUnit, grant: Grant | None, run: CommandLine) -> str:
+    """Return the step that runs a command with the options that the unit's teardown needs."""
+    stop = Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant or Grant())
+    return teardown_step(document.unit.environment, document.unit.name, stop, request=run)
 
 
 def _unapproved(environment: str, unit: str, stop: Stop) -> str:
@@ -312,41 +334,41 @@ def _behind(environment: str, unit: str, document: DesiredUnit, decision: Teardo
     )
 
 
-def _waiting(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
+def _waiting(environment: str, unit: str, decision: TeardownDecision) -> tuple[str, str]:
     return (
         f"unit {unit} of {environment} waits for the teardown of {', '.join(decision.others)}, which is still in "
         "progress",
         Sentence(
             "run ",
-            _continuing(environment, document),
+            command("reconcile", environment),
             " once the wait is over, or confirm the removal with ",
             command("teardown", environment, unit=decision.others, confirm_removed=True),
         ),
     )
 
 
-def _continuing(environment: str, document: DesiredUnit) -> CommandLine:
-    """Return the command that tries a unit's teardown again. It approves nothing."""
-    if is_permitted(document):
-        return command("reconcile", environment)
-    unit = document.unit.name
-    return replace(command("reconcile", environment, allow_teardown_of=unit), digests=(f"{unit}={DIGEST}",))
-
-
-def _unready(environment: str, unit: str, document: DesiredUnit) -> tuple[str, str]:
+def _unready(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> tuple[str, str]:
+    environment, unit = document.unit.environment, document.unit.name
+    run = request or command("reconcile", environment)
     return (
         f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: "
         f"{'; '.join(document.readiness)}",
-        "keep the unit declared, fix these problems and reconcile it before the teardown; or pass --allow-incomplete "
-        "to tear it down anyway, and check for remaining resources",
+        Sentence(
+            "keep the unit declared, fix these problems and reconcile it before the teardown; to tear it down anyway, ",
+            _retry(document, decision.grant, run.with_options(allow_incomplete=True)),
+            " and check for remaining resources",
+        ),
     )
 
 
-def _not_started(environment: str, document: DesiredUnit, failure: Failed) -> Diagnostic:
+def _not_started(environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision) -> Diagnostic:
     from nyl.units.remedies import remedy
 
     unit = document.unit.name
-    fix = Sentence(remedy(failure.message, failure.category), ", then run ", _continuing(environment, document))
+    # The fix approves nothing. If the unit needs an approval, the next run reports that.
+    grant = decision.grant and replace(decision.grant, approval=False, teardown=not is_permitted(document))
+    retry = _retry(document, grant, command("reconcile", environment))
+    fix = Sentence(remedy(failure.message, failure.category), ", then ", retry)
     if failure.category is FailureCategory.EXECUTION:  # the tool failed, perhaps because of the unit's files
         fix = Sentence(
             fix,
