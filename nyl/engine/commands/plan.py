@@ -41,7 +41,7 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import with_source_options
+from nyl.engine.rules.next_steps import redeploy_command, with_source_options
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
@@ -195,6 +195,7 @@ class _Planner(Struct):
             project=project_digest(self.invocation.workspace),
             promoted_instead_of_head=bool(prepared.source.promotion) and commit != self.invocation.workspace.head,
             bypasses_promotion=bool(prepared.source.override and prepared.environment.source.promotion_path),
+            redeploy=redeploy_command(prepared.environment, survey.snapshot),
         )
 
     def _with_driver_plans(
@@ -381,4 +382,5 @@ def _preview(invocation: Invocation, environment: Environment, named: frozenset[
         observed=snapshot.observed_commit,
         diagnostics=(*waits, *plans.diagnostics),
         exit_hints=(Exit.WAITING,) if any(map(_stops_teardown, units)) else (),
+        redeploy=redeploy_command(environment, snapshot),
     )

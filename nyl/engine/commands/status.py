@@ -34,6 +34,7 @@ from nyl.engine.prepare.states import ReadState
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
+from nyl.engine.rules.next_steps import redeploy_command
 from nyl.engine.run.dead_runs import importable_runs, interrupted_commit
 from nyl.engine.run.leaving import leaving_warning
 from nyl.engine.run.source_checks import check_source
@@ -210,6 +211,7 @@ def _report(survey: Survey, runs: _Runs) -> EnvironmentReport:
         graph=prepared.graph,
         attestations=attestations,
         deployed=max(deployments, key=lambda run: run.at, default=None),
+        redeploy=redeploy_command(prepared.environment, survey.snapshot),
     )
 
 

@@ -25,6 +25,7 @@ from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, Appr
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
 from nyl.engine.rules.ledger import Ledger, consumed_refs
 from nyl.engine.rules.lifecycle import Kind
+from nyl.engine.rules.next_steps import redeploy_command
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.rules.teardown import (
     Permissions,
@@ -108,6 +109,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     """Additional summary fields, such as sourceOverride."""
     repeated: CommandLine | None = None
     """The command that continues the teardown, if a reconcile would not remember the request or its options."""
+    redeploy: CommandLine | None = None
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
@@ -161,6 +163,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
                 *condition_warnings(environment, (row for row in self.units if row.unit not in pending)),
                 *extra,
             ),
+            redeploy=self.redeploy,
         )
 
     @cached_property
@@ -277,6 +280,7 @@ class TeardownRun(Run):
             requested=self._intent.requested,
             details=details,
             repeated=_repeated(self._request, is_rejected=bool(self._rejected)),
+            redeploy=redeploy_command(self._environment, self._ledger.snapshot),
         )
 
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:

@@ -38,6 +38,7 @@ from nyl.engine.rules.attempts import predates_empty_secret_check
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
+from nyl.engine.rules.next_steps import redeploy_command
 from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers
@@ -141,6 +142,7 @@ class _Verification:
             diagnostics=(*results.warnings, *self._diagnostics(results, snapshot), *write_errors),
             exit_hints=(Exit.FAILED,) if results.unconfirmed else (),
             attestations=results.attestations,
+            redeploy=redeploy_command(self._workspace.worktree.environments[self._name], snapshot),
         )
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:

@@ -9,7 +9,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
-from nyl.core.sentences import Phrase
+from nyl.core.sentences import CommandLine, Phrase
 from nyl.core.system import SpooledText
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.stops import Cause, ProducerWait, Stop
@@ -429,6 +429,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: `source` is a promoted commit other than HEAD. Used only for text."""
     bypasses_promotion: bool = False
     """plan: --source replaces the promoted commit. Used only for text."""
+    redeploy: CommandLine | None = None
+    """The promotion that deploys the same commit again, if the source is promoted. Used only for workflows."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

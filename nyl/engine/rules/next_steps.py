@@ -13,6 +13,8 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.reviewed_plan import new_plan_fix
+from nyl.project.resources import Environment
+from nyl.state.model.snapshot import StateSnapshot
 
 DIGEST = "<digest>"
 """The placeholder for the digest of a plan that has not been shown."""
@@ -85,6 +87,18 @@ def approval_argument(unit: UnitReport) -> str | None:
 def retry_command(environment: str, unit: str) -> CommandLine:
     """Return the command that lets a failed or uncertain unit run again."""
     return command("recover", environment, unit=unit, retry=True, reason=REASON)
+
+
+def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> CommandLine | None:
+    """Return the promotion of the commit that is already promoted, or None if the source is not promoted.
+
+    Without the revision, it would select the newest commit that qualifies.
+    """
+    path = environment.source.promotion_path
+    if not path:
+        return None
+    record = snapshot.promotions.get(path)
+    return command("promote", path=path, revision=record.source_commit[:12] if record else None)
 
 
 def newer_commit_step(environment: str) -> str:

@@ -22,7 +22,7 @@ from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
-from nyl.engine.rules.next_steps import with_source_options
+from nyl.engine.rules.next_steps import redeploy_command, with_source_options
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.agenda import (
     RunFacts,
@@ -213,6 +213,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             diagnostics=with_rename_fixes(self.ledger, leaving, diagnostics),
             exit_hints=(Exit.WAITING,) if self._replaced else (),
             graph=self.prepared.graph,
+            redeploy=redeploy_command(self.prepared.environment, snapshot),
         )
 
     def _with_source(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
