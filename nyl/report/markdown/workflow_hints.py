@@ -4,11 +4,12 @@ A command such as `nyl reconcile --approve` would run with the reader's credenti
 the GitHub environment.
 """
 
+import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import CommandLine, Phrase, Sentence, map_parts
+from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, map_parts
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Report
@@ -37,6 +38,7 @@ _OPERATIONS = {
 }
 """The operations of `nyl-operate`, by a command's name and its options other than `_OPERATE_INPUTS`."""
 _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
+_PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
 _APPROVING = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
 _SCOPING = frozenset({"unit", "leaving"})
 """The generated workflows need neither, because they limit every unit to what a person has seen."""
@@ -61,9 +63,9 @@ def for_workflows(report: Report, context: MarkdownContext) -> Report:
     """Format a report's commands as workflows. Outside a workflow run, the report is unchanged."""
     if not context.in_workflow:
         return report
-    sections = tuple(_section(section, context) for section in report.environments)
-    diagnostics = tuple(_diagnostic(each, context) for each in report.diagnostics)
-    return replace(report, environments=sections, diagnostics=diagnostics)
+    hints = _Hints(context, {each.environment: each.redeploy for each in report.environments if each.redeploy})
+    sections = tuple(map(hints.section, report.environments))
+    return replace(report, environments=sections, diagnostics=tuple(map(hints.diagnostic, report.diagnostics)))
 
 
 def approve_url(context: MarkdownContext) -> str:
@@ -71,62 +73,105 @@ def approve_url(context: MarkdownContext) -> str:
     return context.approve_workflow or context.workflows.get("nyl-approve", "")
 
 
-def _section(section: EnvironmentReport, context: MarkdownContext) -> EnvironmentReport:
-    units = tuple(
-        replace(unit, reason=_text(unit.reason, context), detail=_text(unit.detail, context)) for unit in section.units
-    )
-    diagnostics = tuple(_diagnostic(each, context) for each in section.diagnostics)
-    return replace(section, units=units, diagnostics=diagnostics)
+@dataclass(frozen=True)
+class _Hints:
+    context: MarkdownContext
+    redeploys: Mapping[str, CommandLine]
+    """The promotion that deploys each environment that `nyl-reconcile` skips."""
+
+    def section(self, section: EnvironmentReport) -> EnvironmentReport:
+        units = tuple(
+            replace(unit, reason=self._text(unit.reason), detail=self._text(unit.detail)) for unit in section.units
+        )
+        return replace(section, units=units, diagnostics=tuple(map(self.diagnostic, section.diagnostics)))
+
+    def diagnostic(self, diagnostic: Diagnostic) -> Diagnostic:
+        return replace(diagnostic, message=self._text(diagnostic.message), fix=self._text(diagnostic.fix))
+
+    def _text(self, text: str) -> str:
+        return map_parts(text, self._part)
+
+    def _part(self, part: object) -> object:
+        if isinstance(part, Phrase) and part.in_workflow is not None:
+            return self._text(part.in_workflow)
+        if not isinstance(part, CommandLine):
+            return part
+        if workflow := self._generated_workflow(part):
+            return workflow
+        return _action_step(part) if part.name in _DEPLOYING else part
+
+    def _generated_workflow(self, line: CommandLine) -> str | None:
+        """Name the workflow that does a command's job, with its inputs."""
+        options = {option for option, _ in line.options}
+        if line.name == "promote":
+            return self._promote(line)
+        if line.name == "plan" and options <= {"unit", "preview"}:
+            return self._summary(line.environment)
+        if line.name == "reconcile" and options <= _SCOPING:
+            return self._deploy(line.environment)
+        if line.name == "reconcile" and options <= _APPROVING | _SCOPING:
+            return self._approve(line)
+        operation = _OPERATIONS.get((line.name, *sorted(options - _OPERATE_INPUTS)))
+        if operation is None or operation not in self.context.operations or len(line.values("unit")) > 1:
+            return None
+        return self._operate(line, operation)
+
+    def _summary(self, environment: str) -> str | None:
+        """`nyl-promote` plans no units, so a promoted environment has no summary with plans."""
+        workflow = None if environment in self.redeploys else self._dispatch("nyl-reconcile")
+        return workflow and Sentence("the summary of ", workflow)
+
+    def _deploy(self, environment: str) -> str | None:
+        if environment in self.redeploys:
+            return self._promote(self.redeploys[environment])
+        return self._dispatch("nyl-reconcile")
+
+    def _promote(self, line: CommandLine) -> str | None:
+        inputs = {option: value or "true" for option, value in line.options}
+        return self._dispatch("nyl-promote", **inputs) if inputs.keys() <= _PROMOTE_INPUTS else None
+
+    def _operate(self, line: CommandLine, operation: str) -> str | None:
+        digests = [digest for approval in line.values("approve") if (digest := approval.partition("=")[2])]
+        identifiers = [*line.values("accept"), *line.values("run"), *digests, line.argument]
+        inputs = {"operation": operation, "environment": line.environment, "unit": "".join(line.values("unit"))}
+        return self._dispatch("nyl-operate", **inputs, id=identifiers[0], reason=REASON)
+
+    def _approve(self, line: CommandLine) -> str:
+        url = approve_url(self.context)
+        if not url:
+            inputs = [f"`{option}: {value or 'true'}`" for option, value in line.options if option in _APPROVING]
+            return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
+        if line.digests and self._has_inputs(workflow_name(url), {"digests"}):
+            return _with_inputs(url, environment=line.environment, digests=" ".join(line.digests))
+        tears_down = line.has("allow-teardown") or line.has("allow-teardown-of")
+        return _with_inputs(url, environment=line.environment, teardown="true" if tears_down else "")
+
+    def _dispatch(self, name: str, /, **inputs: str) -> str | None:
+        """Return None if the repository lacks the workflow or one of the inputs."""
+        url = self.context.workflows.get(name)
+        needed = {key for key, value in inputs.items() if value}
+        return _with_inputs(url, **inputs) if url and self._has_inputs(name, needed) else None
+
+    def _has_inputs(self, name: str, needed: set[str]) -> bool:
+        """Only the generated workflows are read. Any other one is assumed to have today's inputs."""
+        return needed <= self.context.workflow_inputs.get(name, needed)
 
 
-def _diagnostic(diagnostic: Diagnostic, context: MarkdownContext) -> Diagnostic:
-    return replace(diagnostic, message=_text(diagnostic.message, context), fix=_text(diagnostic.fix, context))
+def _with_inputs(url: str, /, **inputs: str) -> str:
+    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
+    return Sentence(Workflow(url), listed and f" with {listed}")
 
 
-def _text(text: str, context: MarkdownContext) -> str:
-    return map_parts(text, partial(_part, context))
-
-
-def _part(context: MarkdownContext, part: object) -> object:
-    if isinstance(part, Phrase) and part.in_workflow is not None:
-        return _text(part.in_workflow, context)
-    return _workflow_for(part, context) if isinstance(part, CommandLine) else part
-
-
-def _workflow_for(line: CommandLine, context: MarkdownContext) -> object:
-    """Name the workflow that does a command's job, with its inputs. A command that deploys nothing may stay."""
-    options = {option for option, _ in line.options}
-    operation = _OPERATIONS.get((line.name, *sorted(options - _OPERATE_INPUTS)))
-    if operation in context.operations and len(line.values("unit")) <= 1:
-        return _operate(line, str(operation), context)
-    if line.name == "reconcile" and options & _APPROVING and options <= _APPROVING | _SCOPING:
-        return _approve(line, context)
-    if line.name == "reconcile" and options <= _SCOPING and (url := context.workflows.get("nyl-reconcile")):
-        return Sentence(Workflow(url))
-    if line.name not in _DEPLOYING:
-        return line
-    arguments = " ".join(f"--{option}={value}" if value else f"--{option}" for option, value in line.options)
-    inputs = {"command": line.name, "environment": line.environment, "args": arguments}
-    listed = enumerated(f"`{name}: {value}`" for name, value in inputs.items() if value)
+def _action_step(line: CommandLine) -> str:
+    """Describe a step for a command that no generated workflow runs."""
+    inputs = {"command": line.name, "environment": line.environment, "path": "".join(line.values("path"))}
+    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
+    arguments = [_argument(option, value) for option, value in line.options if option != "path"]
+    if arguments:
+        listed += f" and one line of `args` for each of {', '.join(map(code, arguments))}"
     return f"a workflow that uses the nyl action with {listed}"
 
 
-def _operate(line: CommandLine, operation: str, context: MarkdownContext) -> str:
-    digests = [digest for approval in line.values("approve") if (digest := approval.partition("=")[2])]
-    identifiers = [*line.values("accept"), *line.values("run"), *digests, line.argument]
-    inputs = {"operation": operation, "environment": line.environment, "unit": "".join(line.values("unit"))}
-    return _with_inputs(context.workflows["nyl-operate"], **inputs, id=identifiers[0], reason="<text>")
-
-
-def _approve(line: CommandLine, context: MarkdownContext) -> str:
-    digests = " ".join(line.digests)
-    if url := approve_url(context):
-        teardown = "true" if not digests and line.has("allow-teardown") else ""
-        return _with_inputs(url, environment=line.environment, digests=digests, teardown=teardown)
-    inputs = [f"`{option}: {value or 'true'}`" for option, value in line.options if option in _APPROVING]
-    return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
-
-
-def _with_inputs(url: str, **inputs: str) -> str:
-    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
-    return Sentence(Workflow(url), f" with {listed}")
+def _argument(option: str, value: str | None) -> str:
+    """No shell reads `args`, so its values have no quotes."""
+    return f"--{option}" if value is None else f"--{option}={' '.join(shlex.split(value))}"
