@@ -1,7 +1,6 @@
 """A project in the workspace of a runner."""
 
 import os
-import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -11,7 +10,8 @@ import pytest
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from tests.support.actions.events import Event
 from tests.support.actions.runner import ACTION, ActionsRunner
-from tests.support.actions.steps import Inputs, StepRun, StepsRun
+from tests.support.actions.steps import StepRun, StepsRun
+from tests.support.actions.workflows import artifact_actions
 from tests.support.environment import QUIET_GIT, clean_environment
 from tests.support.tools import tofu
 from tests.support.worlds.declarations import resource
@@ -64,16 +64,6 @@ def runner(world: World) -> Runners:
 def job(world: World, runner: Runners) -> Jobs:
     """Runs a job of a workflow for an event."""
 
-    def upload(inputs: Inputs) -> dict[str, str]:
-        shutil.copytree(Path(inputs["path"]).parent, world.tmp / inputs["name"], dirs_exist_ok=True)
-        return {}
-
-    def download(inputs: Inputs) -> dict[str, str]:
-        shutil.copytree(world.tmp / inputs["name"], inputs["path"], dirs_exist_ok=True)
-        return {}
-
-    artifacts = {"actions/upload-artifact": upload, "actions/download-artifact": download}
-
     def run(
         name: str,
         event: Event,
@@ -89,7 +79,7 @@ def job(world: World, runner: Runners) -> Jobs:
             api=api,
             attempt=attempt,
             actions={LOCAL_ACTION: ACTION},
-            stand_ins=artifacts,
+            stand_ins=artifact_actions(world.tmp),
             machine={"PATH": os.pathsep.join([path_without_nyl(), str(Path(tofu()).parent)])},
         )
         return made.run_job(ACTION / "workflows" / f"nyl-{workflow}.yml", reported, **contexts)

@@ -23,6 +23,7 @@ from tests.support.actions.expressions import Contexts, Status
 from tests.support.actions.files import RunnerFiles
 from tests.support.actions.steps import STAND_INS, Inputs, StandIn, StepRun, StepsRun
 from tests.support.environment import nyl_executable
+from tests.support.process.warm import run_warm
 
 SECONDS = 120.0
 ACTION = Path(__file__).parents[3]
@@ -31,6 +32,9 @@ ACTION = Path(__file__).parents[3]
 Watch = Callable[["subprocess.Popen[bytes]"], None]
 """Is given the shell of a step that has started."""
 
+_ACTION_RUN = 'exec "$RUNNER_TEMP/nyl-program/nyl" action run 2>&1'
+_READ_ONLY = ("wait", "status")
+"""The Action's commands whose results no later step reads."""
 _SHELLS = {
     None: ("bash", "-e"),
     "bash": ("bash", "--noprofile", "--norc", "-e", "-o", "pipefail"),
@@ -63,6 +67,9 @@ class ActionsRunner:
     `environ` is what the machine has. `actions` says where actions that are not stand-ins lie, by the name before `@`.
     `watch` is called with the shell of a step of that id, as soon as it has started. Unless `installs`, the
     Action finds the nyl of the tests already installed.
+
+    If `is_warm`, the Action forks the warm nyl process, and steps that only wait or show the status are skipped. That
+    is several times faster. Scripts then need `nyl` on the machine's PATH.
     """
 
     def __init__(
@@ -77,6 +84,7 @@ class ActionsRunner:
         variables: Mapping[str, str] | None = None,
         watch: Mapping[str, Watch] | None = None,
         installs: bool = False,
+        is_warm: bool = False,
     ) -> None:
         self.temp = tmp / "runner-temp"
         self.temp.mkdir(parents=True, exist_ok=True)
@@ -86,6 +94,7 @@ class ActionsRunner:
         self.stand_ins = {**STAND_INS, **(stand_ins or {})}
         self.watch = watch or {}
         self.installs = installs
+        self.is_warm = is_warm
         self._machine = dict(environ)
         self._job_variables = dict(variables or {})
         """What the job sets, such as GITHUB_API_URL for a server of the test."""
@@ -95,7 +104,7 @@ class ActionsRunner:
     def run_action(self, folder: Path = ACTION, *, token: str = "", **inputs: str) -> StepsRun:
         """Runs a composite action. Inputs are named as in action.yml, with `_` for `-`."""
         given = {name.replace("_", "-"): value for name, value in inputs.items()}
-        return self._composite(folder, given, {}, self._values(token=token))
+        return self._composite(folder, given, {}, self.contexts(token))
 
     def run_job(
         self,
@@ -110,9 +119,9 @@ class ActionsRunner:
         variables: Mapping[str, str] | None = None,
     ) -> StepsRun:
         """Runs one job of a workflow; nothing of it where its `if:` does not hold."""
-        document = _load(workflow)
+        document = load(workflow)
         reported = document["jobs"][job]
-        values = self._values(token=token) | {
+        values = self.contexts(token) | {
             "inputs": dict(inputs or {}),
             "needs": {name: {"result": "success", **each} for name, each in (needs or {}).items()},
             "matrix": dict(matrix or {}),
@@ -131,7 +140,8 @@ class ActionsRunner:
         scope.run.outputs = _filled(reported.get("outputs", {}), scope.contexts())
         return scope.run
 
-    def _values(self, *, token: str) -> dict[str, Any]:
+    def contexts(self, token: str) -> dict[str, Any]:
+        """Return the `github` and `runner` contexts."""
         server = self._job_variables.get("GITHUB_SERVER_URL", "https://github.com")
         github = {
             "event_name": self.event.name,
@@ -157,9 +167,9 @@ class ActionsRunner:
         return {"github": github, "runner": runner}
 
     def _composite(self, folder: Path, given: Inputs, env: Mapping[str, str], values: Mapping[str, Any]) -> StepsRun:
-        if folder == ACTION and not self.installs:
+        if folder == ACTION and not (self.installs or self.is_warm):
             folder = self._action_without_sources()
-        document = _load(next(each for each in (folder / "action.yml", folder / "action.yaml") if each.exists()))
+        document = load(next(each for each in (folder / "action.yml", folder / "action.yaml") if each.exists()))
         declared: Mapping[str, Any] = document.get("inputs", {})
         unknown = set(given) - set(declared)
         assert not unknown, f"{folder.name}/action.yml has no input {', '.join(sorted(unknown))}"
@@ -169,7 +179,8 @@ class ActionsRunner:
             {**values, "inputs": inputs, "github": {**values["github"], "action_path": str(folder)}}, {**env}
         )
         for step in document["runs"]["steps"]:
-            self._step(step, scope)
+            if not self.is_warm or step.get("run") == _ACTION_RUN:
+                self._step(step, scope)
         outputs = {name: each["value"] for name, each in document.get("outputs", {}).items()}
         scope.run.outputs = _filled(outputs, scope.contexts())
         return scope.run
@@ -204,6 +215,8 @@ class ActionsRunner:
         if action in self.stand_ins:
             return StepRun(step.get("id", ""), name, "success", "success", self.stand_ins[action](inputs))
         assert action in self.actions, f"no stand-in for {action}"
+        if self.is_warm and inputs.get("command") in _READ_ONLY:
+            return StepRun(step.get("id", ""), name, "success", "success")
         inner = self._composite(self.actions[action], inputs, env, scope.values)
         outcome = "failure" if inner.failed else "success"
         lines = [line for each in inner.steps for line in each.lines]
@@ -218,6 +231,20 @@ class ActionsRunner:
         directory = self.workspace / contexts.fill(str(step.get("working-directory", ".")))
         variables = {**self._variables(contexts), **env, **files.variables()}
         variables["PATH"] = os.pathsep.join([*self._paths, self._machine["PATH"]])
+        if self.is_warm and step["run"] == _ACTION_RUN:
+            call = run_warm(["action", "run"], cwd=directory, environ=variables, exits=None, timeout=SECONDS)
+            code, output = call.code, call.stdout + call.stderr
+        else:
+            code, output = self._shell(step, script, directory, variables)
+        self._exported |= files.environment()
+        self._paths = [*reversed(files.paths()), *self._paths]
+        outcome = "failure" if code else "success"
+        lines = output.splitlines()
+        return StepRun(step.get("id", ""), name, outcome, outcome, files.outputs(), code, lines, files.summary())
+
+    def _shell(
+        self, step: Mapping[str, Any], script: Path, directory: Path, variables: Mapping[str, str]
+    ) -> tuple[int, str]:
         process = subprocess.Popen(
             [*_SHELLS[step.get("shell")], str(script)],
             cwd=directory,
@@ -231,13 +258,7 @@ class ActionsRunner:
         if watch is not None:
             watch(process)
         output, _ = process.communicate(timeout=SECONDS)
-        self._exported |= files.environment()
-        self._paths = [*reversed(files.paths()), *self._paths]
-        outcome = "failure" if process.returncode else "success"
-        lines = output.decode(errors="replace").splitlines()
-        return StepRun(
-            step.get("id", ""), name, outcome, outcome, files.outputs(), process.returncode, lines, files.summary()
-        )
+        return process.returncode, output.decode(errors="replace")
 
     def _variables(self, contexts: Contexts) -> dict[str, str]:
         """The machine's variables, and those that the runner sets for every step."""
@@ -256,8 +277,8 @@ class ActionsRunner:
         }
 
 
-def _load(file: Path) -> dict[str, Any]:
-    # Every scalar stays a text, as `on` must.
+def load(file: Path) -> dict[str, Any]:
+    """Read a workflow or an action. Every scalar stays a string, as `on` must."""
     document = yaml.load(file.read_text(encoding="utf-8"), yaml.CBaseLoader)
     assert isinstance(document, dict)
     return document
