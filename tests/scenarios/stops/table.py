@@ -1,0 +1,379 @@
+"""A situation for every cause of a stop. Each starts with the disk `db` deployed in zone a."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from nyl.engine.model.stops import Cause
+from tests.scenarios.stops.project import Project
+from tests.support.worlds.declarations import from_unit, resource
+from tests.support.worlds.policies import policy
+
+Step = Callable[[Project], object]
+PLAN = "plan -e {environment}"
+STATUS = "status -e {environment}"
+RECONCILE = "reconcile -e {environment}"
+TEARDOWN = "teardown -e dev --unit db"
+
+
+@dataclass(frozen=True)
+class Row:
+    """A stop, and how to get out of it."""
+
+    cause: Cause
+    build: Step
+    variant: str = ""
+    command: str = RECONCILE
+    """The command whose fix is followed."""
+    agreeing: tuple[str, ...] = (PLAN, STATUS)
+    """The other commands that know the facts."""
+    in_workflows: bool = True
+    """False if no workflow meets the stop or has a fix for it, or if another row's fix names the same workflows."""
+    workflow: str = ""
+    """The generated workflow that meets the stop. By default, a step with the Action runs `command`."""
+    form: Mapping[str, str] = field(default_factory=dict)
+    environment: str = "dev"
+    unit: str = "db"
+    waits_for: str = ""
+    """The unit whose fix applies, if it is another one."""
+    manual_step: Step = lambda project: None
+    alternative: int = 0
+    """Which of the fix's alternatives to take."""
+    destroys: tuple[str, ...] = ("db",)
+    requested: tuple[str, ...] = ()
+    """The units whose teardown was requested or started before the stop."""
+    is_quick: bool = False
+
+    @property
+    def name(self) -> str:
+        return "-".join(filter(None, (self.cause, self.variant)))
+
+
+def replacing(**spec: Any) -> Step:
+    return lambda project: project.disk(zone="b", **spec).commit()
+
+
+def without_bystander(project: Project) -> Project:
+    """--allow-teardown applies to every leaving unit."""
+    return project.bystander()
+
+
+def script_needs_approval(project: Project) -> None:
+    project.unit("job", approval="manual").commit()
+
+
+def teardown_needs_approval(project: Project) -> None:
+    project.disk(approval="manual").deploy("--approve=db")
+
+
+def producer_changes_approved_inputs(project: Project) -> None:
+    """`zones` is current when `db` is approved, and changes its output when it is reapplied."""
+    zone = f"$(cat '{project.disks}/zone')"
+    project.move("a", "zone")
+    project.unit("zones", writes={"zone": zone})
+    project.disk(zone=from_unit("zones", "zone")).deploy()
+    project.move("b", "zone")
+    project.disk(values={"zone": from_unit("zones", "zone"), "size": 2}, approval="manual").commit()
+
+
+def drifted(project: Project, **spec: Any) -> None:
+    project.disk(**spec).deploy()
+    project.move("c")
+    project.nyl("verify", "-e", "dev", "--unit=db", exits=None)
+
+
+def repaired(project: Project) -> None:
+    project.nyl("hold", "-e", "dev", "--unit=db", "--reason=repair")
+    project.nyl("exec", "-e", "dev", "--unit=db", "--", "sh", "-c", f"printf c > '{project.disks}/db'")
+    project.nyl("resume", "-e", "dev", "--unit=db")
+
+
+def changed_after_the_plan(project: Project) -> None:
+    """`cache` would be replaced by any run without the plan."""
+    project.disk("cache").deploy().disk(values={"zone": "a", "size": 2}).commit()
+    (project.tmp / "plan.json").write_text(project.plan().stdout)
+    project.move("c")
+    project.disk("cache", "b").commit()
+
+
+def nothing_shown(project: Project) -> None:
+    (project.tmp / "plan.json").write_text('{"environments": {}}')
+    project.commit()
+
+
+def unseen_replacements(project: Project) -> None:
+    nothing_shown(project.disk("cache").deploy().disk(zone="b").disk("cache", "b"))
+
+
+def checked_by(enforcement: str) -> Step:
+    def build(project: Project) -> None:
+        policy(project, command='! grep -q "zone b" "$NYL_PLAN"', enforcement=enforcement)
+        project.disk(zone="b").commit()
+
+    return build
+
+
+def behind_the_tip(project: Project) -> None:
+    older = project.disk(zone="b", approval="manual").commit()
+    project.disk(zone="c", approval="manual").commit()
+    project.git("reset", "--hard", older)
+    project.git("branch", "--set-upstream-to=origin/main")
+
+
+def faulty(fault: str) -> Step:
+    return lambda project: (
+        project.fault(fault)
+        .disk(zone="b", unsafe=True, approval="manual")
+        .deploy("--approve=db", exits=3 if fault == "failed" else 4)
+    )
+
+
+def teardown_failed(project: Project) -> None:
+    project.disk(unsafe=True).deploy().fault("failed")
+
+
+def repair(project: Project) -> None:
+    project.fault("")
+
+
+def held(project: Project) -> None:
+    project.nyl("hold", "-e", "dev", "--unit=db", "--reason=incident")
+    project.disk(zone="b", approval="manual").commit()
+
+
+def producer_needs_approval(project: Project) -> None:
+    project.disk(zone="b", approval="manual").disk("app", from_unit("db", "zone")).commit()
+
+
+def unattested(project: Project) -> None:
+    project.disk(attestations=[{"name": "review", "from": "external"}])
+    project.disk("app", dependsOn=[{"unit": "db", "attestations": ["review"]}]).commit()
+
+
+def with_production(project: Project, path: dict[str, Any], **environment: Any) -> Project:
+    """Add an environment that the path `release` leads to. Its disk is `app`."""
+    ends = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
+    project.write("release.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", ends | path))
+    project.environment(unitSelector={"matchLabels": {"in": "dev"}}).disk(labels={"in": "dev"})
+    project.bystander({"in": "dev"})
+    return project.environment("prod", unitSelector={"matchLabels": {"in": "prod"}}, **environment)
+
+
+def unpromoted(project: Project) -> None:
+    with_production(project, {"values": {"zone": {"select": {"unit": "db", "output": "zone"}}}})
+    project.disk("app", {"fromPromotion": {"value": "zone"}}, {"in": "prod"}).initialise("prod").reconcile()
+
+
+def promotion_failed(project: Project) -> None:
+    """A newer commit qualifies too, and the fix must not promote it."""
+    with_production(project, {}, source={"fromPromotion": {"path": "release"}})
+    project.disk("app", "a", {"in": "prod"}).fault("failed", "app").initialise("prod").reconcile()
+    project.nyl("promote", "release")
+    project.disk("app", "b", {"in": "prod"}).deploy(exits=0)
+
+
+def kind_changed(project: Project) -> None:
+    without_bystander(project).unit("db").commit()
+
+
+def stopped_early(project: Project) -> None:
+    project.unit("app", script=f"test -e '{project.tmp}/fixed'", idempotent=True).disk("web").commit()
+
+
+def fingerprint_fails(project: Project) -> None:
+    project.unit("job", fingerprint=["cat", str(project.tmp / "fixed")]).commit()
+
+
+def fix_the_error(project: Project) -> None:
+    (project.tmp / "fixed").touch()
+
+
+def script_was_renamed(project: Project) -> None:
+    def declare(name: str) -> None:
+        spec = {"command": ["true"], "teardown": ["rm", str(project.disks / "db")]}
+        project.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "Command", name, spec))
+
+    declare("job")
+    project.deploy().drop("job")
+    declare("task")
+    project.deploy()
+
+
+def script_never_succeeded(project: Project) -> None:
+    project.unit("job", script="false", teardown=["true"]).deploy(exits=3).drop("job").commit()
+
+
+def used_by_a_tombstone(project: Project) -> None:
+    without_bystander(project).disk("app", from_unit("db", "zone"), deletionPolicy="Retain").deploy(exits=0)
+    project.drop("app").deploy(exits=0)
+
+
+def leaving_with_consumer(project: Project, **consumer: Any) -> Project:
+    without_bystander(project).disk("app", from_unit("db", "zone"), **consumer).deploy("--approve-all", exits=0)
+    project.drop("db", "app").commit()
+    return project
+
+
+def consumer_waits(project: Project) -> None:
+    leaving_with_consumer(project).fault("waiting", "app").reconcile("--allow-teardown", exits=2)
+
+
+def incomplete(project: Project) -> None:
+    project.disk("archive", kind="SnapshottedDisk").deploy()
+
+
+def used_after_leaving(project: Project) -> None:
+    used_by_a_tombstone(project)
+    project.drop("db").commit()
+
+
+def script_left(project: Project) -> None:
+    project.unit("job", teardown=["true"]).deploy().drop("job").commit()
+
+
+ALLOWING = f"{RECONCILE} --allow-teardown"
+PLAN_TEARDOWN = "plan -e dev --teardown --unit db"
+OTHER_DIGEST = "db=sha256:" + "0" * 64
+
+ROWS = (
+    Row(Cause.APPROVAL, replacing(approval="manual"), workflow="nyl-reconcile", is_quick=True),
+    Row(Cause.APPROVAL, script_needs_approval, "script", unit="job", destroys=()),
+    Row(Cause.APPROVAL, teardown_needs_approval, "teardown", TEARDOWN, (PLAN_TEARDOWN, STATUS, RECONCILE), False),
+    Row(
+        Cause.DESTRUCTIVE,
+        replacing(approval={"mode": "manual", "when": "destructive"}),
+        agreeing=(PLAN,),
+        is_quick=True,
+    ),
+    Row(
+        Cause.DIGEST_REQUIRED,
+        replacing(approval={"mode": "manual", "bind": "plan", "requireDigest": True}),
+        command=f"{RECONCILE} --approve db",
+        agreeing=(),
+        in_workflows=False,
+    ),
+    Row(
+        Cause.INPUTS_DIFFER,
+        producer_changes_approved_inputs,
+        command=f"{RECONCILE} --unit zones --unit db --reapply --reason test --approve zones --approve db",
+        agreeing=(),
+        in_workflows=False,
+    ),
+    Row(Cause.PLAN_DIFFERS, replacing(approval="manual"), "", f"{RECONCILE} --approve {OTHER_DIGEST}", ()),
+    Row(Cause.LOCAL_RUN, replacing(unsafe=True), "", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
+    Row(Cause.UNSAFE_RERUN, lambda project: drifted(project, unsafe=True), workflow="nyl-reconcile"),
+    Row(Cause.REPAIRED, repaired, in_workflows=False),
+    Row(Cause.OUTSIDE_PLAN, changed_after_the_plan, "", f"{RECONCILE} --plan ../plan.json", ()),
+    Row(
+        Cause.UNSEEN,
+        unseen_replacements,
+        command=f"{RECONCILE} --shown ../plan.json",
+        agreeing=(),
+        workflow="nyl-reconcile",
+        is_quick=True,
+    ),
+    Row(
+        Cause.UNSEEN,
+        lambda project: nothing_shown(project.drop("db")),
+        "teardown",
+        command=f"{ALLOWING} --shown ../plan.json",
+        agreeing=(),
+        workflow="nyl-approve",
+        form={"environment": "dev", "teardown": "true"},
+    ),
+    Row(Cause.POLICY_WAIVER, checked_by("approval"), agreeing=(PLAN,)),
+    Row(Cause.NEWER_COMMIT, behind_the_tip, "", f"{RECONCILE} --approve db", (PLAN,), in_workflows=False),
+    Row(
+        Cause.POLICY_DENIED,
+        checked_by("deny"),
+        agreeing=(PLAN,),
+        manual_step=lambda project: project.disk(values={"zone": "a", "size": 2}).commit(),
+        destroys=(),
+    ),
+    Row(Cause.FAILED, faulty("failed"), in_workflows=False, manual_step=repair, is_quick=True),
+    Row(
+        Cause.FAILED,
+        teardown_failed,
+        "teardown",
+        command=TEARDOWN,
+        agreeing=(PLAN, STATUS, RECONCILE),
+        in_workflows=False,
+        manual_step=repair,
+        requested=("db",),
+    ),
+    Row(
+        Cause.FAILED,
+        promotion_failed,
+        "promoted",
+        agreeing=(),
+        environment="prod",
+        unit="app",
+        manual_step=lambda project: project.fault("", "app"),
+        destroys=(),
+    ),
+    Row(Cause.UNCERTAIN, faulty("uncertain"), manual_step=repair),
+    Row(Cause.HELD, held, is_quick=True),
+    Row(Cause.DRIFTED, lambda project: drifted(project.environment(driftRepair="manual"), approval="manual")),
+    Row(Cause.PRODUCER, producer_needs_approval, unit="app", waits_for="db", in_workflows=False),
+    Row(Cause.ATTESTATION, unattested, unit="app", destroys=()),
+    Row(Cause.PROMOTION, unpromoted, environment="prod", unit="app", destroys=()),
+    Row(
+        Cause.FORMER_INCARNATION,
+        kind_changed,
+        "",
+        f"{RECONCILE} --unit db",
+        (f"{PLAN} --unit db",),
+        destroys=(),
+        in_workflows=False,
+    ),
+    Row(
+        Cause.RUN_STOPPED,
+        stopped_early,
+        command=f"{RECONCILE} --fail-fast --concurrency 1",
+        agreeing=(),
+        unit="web",
+        waits_for="app",
+        manual_step=fix_the_error,
+        destroys=(),
+        in_workflows=False,
+    ),
+    Row(
+        Cause.ERROR,
+        fingerprint_fails,
+        agreeing=(PLAN,),
+        unit="job",
+        manual_step=fix_the_error,
+        destroys=(),
+        in_workflows=False,
+    ),
+    Row(
+        Cause.TEARDOWN_NOT_ALLOWED,
+        lambda project: without_bystander(project).drop("db").commit(),
+        workflow="nyl-reconcile",
+        is_quick=True,
+    ),
+    Row(Cause.TEARDOWN_NOT_ALLOWED, script_left, "script", agreeing=(), in_workflows=False, unit="job", destroys=()),
+    Row(Cause.SHARED_RESOURCES, script_was_renamed, unit="job", destroys=()),
+    Row(Cause.NEVER_SUCCEEDED, script_never_succeeded, unit="job", destroys=()),
+    Row(Cause.IN_USE, used_by_a_tombstone, "", TEARDOWN, (PLAN_TEARDOWN,), in_workflows=False, requested=("db",)),
+    Row(Cause.IN_USE, used_after_leaving, "overridden", ALLOWING, (), alternative=1),
+    Row(
+        Cause.LEAVING_CONSUMER,
+        lambda project: leaving_with_consumer(project, approval="manual"),
+        command=ALLOWING,
+        agreeing=(),
+        waits_for="app",
+        destroys=("app", "db"),
+    ),
+    Row(Cause.TEARDOWN_WAIT, consumer_waits, alternative=1, destroys=("app", "db"), requested=("app",)),
+    Row(
+        Cause.INCOMPLETE_TEARDOWN,
+        incomplete,
+        command="teardown -e dev --unit archive",
+        agreeing=("plan -e dev --teardown --unit archive",),
+        unit="archive",
+        alternative=1,
+        destroys=("archive",),
+        requested=("archive",),
+    ),
+)
