@@ -63,6 +63,8 @@ class CommandLine:
     argument: str = ""
     digests: tuple[str, ...] = ()
     """The changes that it permits, as `UNIT=DIGEST`. A workflow takes them in place of --approve and its kin."""
+    is_for_review: bool = False
+    """Whether it is only a place to read a plan, as the summary of a workflow run is."""
 
     @property
     def line(self) -> str:

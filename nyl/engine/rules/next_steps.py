@@ -131,7 +131,8 @@ def _reviewed(run: CommandLine, plan: CommandLine, grant: Grant, *, is_shown: bo
         return Sentence("review the reported plan, then run ", run)
     if grant.has_plan and (grant.approval or grant.teardown):
         subject = "the change and its digest" if grant.approval else "the teardown"
-        return Sentence(f"review {subject} ", Phrase("with ", in_workflow="in "), plan, ", then run ", run)
+        where = Sentence(Phrase("with ", in_workflow="in "), replace(plan, is_for_review=True))
+        return Sentence(f"review {subject} ", where, ", then run ", run)
     if grant.approval:
         return Sentence("review the unit, then run ", run)
     return Sentence("run ", run)

@@ -13,6 +13,7 @@ from nyl.report.markdown.escape import clipped, code, fence, prose, table
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.workflow_hints import Workflow
 from nyl.report.promotions import Record, Table, evidence_table, promotion_diff, promotion_facts, status_table
+from nyl.report.reasons import reworded
 
 _ENVIRONMENT_CHANGES = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING})
 _SHOWN_SEPARATELY = _ENVIRONMENT_CHANGES | {Code.PLAN_UNITS_LEAVING}
@@ -104,7 +105,7 @@ def _with_severity(diagnostics: Iterable[Diagnostic], severity: Severity) -> lis
 
 def _item(diagnostic: Diagnostic) -> str:
     place = diagnostic.location
-    message = diagnostic.message
+    message = reworded(diagnostic.message)
     if place is not None and diagnostic.subject != str(place) and place.file not in message:
         message = f"{place}: {message}"
     fix = f"<br>Fix: {_linked_prose(diagnostic.fix)}" if diagnostic.fix else ""

@@ -83,7 +83,9 @@ class _Hints:
         units = tuple(
             replace(unit, reason=self._text(unit.reason), detail=self._text(unit.detail)) for unit in section.units
         )
-        return replace(section, units=units, diagnostics=tuple(map(self.diagnostic, section.diagnostics)))
+        promotions = tuple(replace(path, command=self._text(path.command)) for path in section.promotions)
+        diagnostics = tuple(map(self.diagnostic, section.diagnostics))
+        return replace(section, units=units, promotions=promotions, diagnostics=diagnostics)
 
     def diagnostic(self, diagnostic: Diagnostic) -> Diagnostic:
         return replace(diagnostic, message=self._text(diagnostic.message), fix=self._text(diagnostic.fix))
@@ -105,7 +107,7 @@ class _Hints:
         options = {option for option, _ in line.options}
         if line.name == "promote":
             return self._promote(line)
-        if line.name == "plan" and options <= {"unit", "preview"}:
+        if line.is_for_review and options <= {"unit", "preview"}:
             return self._summary(line.environment)
         if line.name == "reconcile" and options <= _SCOPING:
             return self._deploy(line.environment)

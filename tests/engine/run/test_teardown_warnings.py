@@ -69,12 +69,12 @@ def held_with_a_change() -> Conclusion:
 CASES: Mapping[Code, tuple[Callable[[], Conclusion], tuple[str, ...]]] = {
     Code.TEARDOWN_HAS_DEPENDENTS: (
         used_by_a_tombstone,
-        ("pass --allow-dependents", "forget it first with `nyl state forget -e dev --unit top`"),
+        ("--allow-dependents --allow-teardown-of base`", "forget it first with `nyl state forget -e dev --unit top`"),
     ),
     Code.TEARDOWN_WAITING: (
         behind_one_that_waits,
         (
-            "run `nyl reconcile -e dev --allow-teardown-of base` once the wait is over",
+            "run `nyl reconcile -e dev` once the wait is over",
             "`nyl teardown -e dev --unit site --confirm-removed`",
         ),
     ),
