@@ -133,7 +133,7 @@ def test_a_teardown_that_no_one_saw_waits_for_its_digest(world: World, job: Jobs
         server.fail(read_only(), "GET /repos/acme/shop/commits")
         stopped = named(approved(job, sha, planned, "true", api=server.address, token=TOKEN), "Reconcile")
         assert (stopped.code, world.ran(), "Could not look up the plans" in stopped.text) == (2, [], True), stopped.text
-        [digests] = re.findall(r"old=sha256:\w+", stopped.summary)
+        [digests] = set(re.findall(r"old=sha256:\w+", stopped.summary))
         assert all(text in server.comments[0].body for text in (digests, "actions/workflows/nyl-approve.yml"))
 
         inputs = {"environment": "dev", "digests": digests}

@@ -60,18 +60,17 @@ def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diag
 def with_rename_fixes(
     ledger: Ledger, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
 ) -> tuple[Diagnostic, ...]:
-    """Refer the consequences of a probable rename to its NYL-UNIT-MOVED, so that no other fix competes."""
-    found, explained = list(diagnostics), 0
-    fix = f"follow the fix of {Code.UNIT_MOVED.value}"
+    """Give the consequences of a probable rename the fix of its NYL-UNIT-MOVED, so that no other fix competes."""
+    found, fixes = list(diagnostics), list[str]()
     for entry in leaving:
         for moved in rename_warnings(ledger, [entry]):
-            explained += 1
+            fixes.append(moved.fix)
             # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
             if ledger.provenance_of(str(moved.unit)) is None:
                 following = _consequences(ledger, found, entry.unit, str(moved.unit))
-                found = [replace(each, fix=fix) if each in following else each for each in found]
-    if explained == len(leaving):
-        found = [replace(each, fix=fix) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
+                found = [replace(each, fix=moved.fix) if each in following else each for each in found]
+    if fixes and len(fixes) == len(leaving):
+        found = [replace(each, fix=Clauses(*fixes)) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
     return tuple(found)
 
 
@@ -167,9 +166,10 @@ def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: T
         fix = Sentence("finish its teardown; run ", command("status", environment), " for details")
     else:
         fix = Sentence(
-            "to keep the resources (for example, from Terraform to OpenTofu), run ",
+            "run ",
             command("state forget", environment, unit=unit),
-            " and reconcile again; to undo the change, restore the old kind in source",
+            " and reconcile again to keep the resources (for example, from Terraform to OpenTofu); to undo the change, "
+            "restore the old kind in source",
         )
         if decision.status is TeardownStatus.UNPERMITTED:
             fix = Sentence(
@@ -210,8 +210,9 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
 def _unpermitted(document: DesiredUnit, stop: Stop, run: CommandLine) -> tuple[str, str]:
     environment, unit = document.unit.environment, document.unit.name
     tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear it down")
-    if _changed_kind(document):  # NYL-UNIT-KIND-CHANGE says how to keep the resources
-        why, fix = "changed its kind", tear_down
+    if _changed_kind(document):  # the new kind often manages the same resources, so the teardown comes last
+        why = "changed its kind"
+        fix = Sentence("restore its former kind to keep it, ", _forget(environment, unit), ", or ", tear_down)
     else:
         why = "left the ownership set"
         fix = Sentence(tear_down, ", restore it in source to keep it, or ", _forget(environment, unit))

@@ -36,7 +36,7 @@ def test_restoring_a_unit_cancels_a_teardown_that_failed_before_it_started(guard
     if killed:
         die_in(world, "before push of results", "reconcile", "-e", "dev", "--allow-teardown")
     else:
-        assert "`nyl reconcile -e dev --allow-teardown`" in str(
+        assert "`nyl reconcile -e dev --allow-teardown-of bucket`" in str(
             world.reconcile("--allow-teardown", exits=3).diagnostics
         )
     assert world.reconcile(exits=2, environ=TOKEN).verdicts() == {"bucket": "pending-teardown"}

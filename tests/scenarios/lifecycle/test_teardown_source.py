@@ -21,6 +21,6 @@ def test_a_removed_unit_is_torn_down_with_its_corrected_module(world: World) -> 
     world.write("units/disk.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "disk", spec)).initialise().reconcile()
     world.remove("units/disk.yaml").commit()
     fixes = [each["fix"] for each in world.reconcile("--allow-teardown", exits=3).diagnostics]
-    assert any("`nyl teardown -e dev --unit disk --source <revision>`" in fix for fix in fixes)
+    assert any("`nyl teardown -e dev --unit disk --source HEAD`" in fix for fix in fixes)
     world.write("disk/main.tf", _MODULE.replace("true", "false")).commit()
     assert world.report("teardown", "-e", "dev", "--unit", "disk", "--source", "HEAD").verdicts() == {"disk": "removed"}

@@ -186,7 +186,8 @@ def test_the_receipt_of_a_drifted_unit_is_current_until_it_is_repaired(world: Wo
 def test_the_ways_out_of_drift_that_is_not_safe_to_repair_are_commands_that_work(world: World, repair: str) -> None:
     drifting(world, spec={"idempotent": False}, driftRepair=repair)
     forced = "nyl reconcile -e dev --unit db --reapply --reason <text> --approve db"
-    assert forced in world.nyl("status", "-e", "dev", exits=2).stderr
+    step = forced if repair == "manual" else "nyl reconcile -e dev --approve db"
+    assert f"`{step}`" in world.nyl("status", "-e", "dev", exits=2).stderr
     ended = world.nyl("reconcile", "-e", "dev", "--unit", "db", "--reapply", "--reason", "text", exits=2)
     assert forced in ended.stderr
     assert world.reconcile(*forced.replace("<text>", "text").split()[4:]).verdicts() == {"db": "executed"}
