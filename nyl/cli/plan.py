@@ -81,9 +81,9 @@ def command(
     _check_options(units, source, base, teardown=teardown, everything=everything)
     if reapply and (teardown or not units):
         raise click.UsageError("--reapply requires --unit, and cannot be combined with --teardown.")
-    if teardown and (source.is_given or explain or preview or fail_on_leaving or detailed_exitcode):
+    if teardown and (source.worktree or explain or preview or fail_on_leaving or detailed_exitcode):
         raise click.UsageError(
-            "--teardown uses only recorded state and cannot be combined with --source, --worktree, "
+            "--teardown uses only recorded state and cannot be combined with --worktree, "
             "--explain, --preview, --fail-on-leaving or --detailed-exitcode."
         )
     from nyl.cli.shared.invocation import View
@@ -121,8 +121,10 @@ def _plan_teardown(request: "PlanRequest", view: "View") -> "Exit":
     from nyl.engine.commands.plan import plan_teardown
 
     return _run(
-        lambda workspace: plan_teardown(workspace, request.selection, request.concurrency, request.units),
-        _for_terminal(view, (), "teardown", _repeated_options(request) or ["--all"]),
+        lambda workspace: plan_teardown(
+            workspace, request.selection, request.concurrency, request.units, request.source.override
+        ),
+        _for_terminal(view, (), "teardown", [*([] if request.units else ["--all"]), *_repeated_options(request)]),
     )
 
 

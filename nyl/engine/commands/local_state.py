@@ -11,11 +11,13 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
+from nyl.core.text import counted
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.states import States, environment_named, runner_name, stored_artifact
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.local_runs import as_run_ref, conflicting_units, lasting_holds
+from nyl.engine.rules.next_steps import retry_command
 from nyl.engine.run.transaction import (
     Transaction,
 )
@@ -115,7 +117,8 @@ def _publish_as_runs(workspace: Workspace, environment: str, identity: Identity,
     commits = commits_beyond(own.store.access.repository, own.diverged.work.ahead, own.diverged.tips.commits)
     steps = _update_commands(workspace)
     review = _log_command(workspace, own.store, kept)
-    warnings = list(_missing_sources(workspace, own.store, commits))
+    # The steps of the import already push the commits.
+    warnings = [] if steps else list(_missing_sources(workspace, own.store, commits))
     for name, each in imports.items():
         if each.runs:
             warnings.append(_unimported_warning(name, sorted(each.runs), steps))
@@ -196,7 +199,7 @@ def _unimported_warning(environment: str, runs: Sequence[str], steps: Sequence[s
     return Diagnostic(
         Code.RUN_UNIMPORTED,
         f"the remote state has changed since the local work on {environment} began, so that work was published as "
-        f"run {' and run '.join(runs)}, which the next reconcile imports",
+        f"{counted(len(runs), 'run')}, which the next reconcile imports",
         f"run {', then '.join(commands)}",
         Severity.WARNING,
         environment,
@@ -206,14 +209,10 @@ def _unimported_warning(environment: str, runs: Sequence[str], steps: Sequence[s
 def _conflict_warning(environment: str, unit: str, review: str) -> Diagnostic:
     return Diagnostic(
         Code.RUN_SUPERSEDED,
-        f"unit {unit} of {environment} has both a local and a remote result; the import keeps only one, and never "
-        "replaces a result that the remote state has recorded",
+        f"unit {unit} of {environment} has both a local and a remote result, so its deployed version is unknown",
         Sentence(
-            f"review the local result with `{review}` and check the unit's resources; if the unit must not run "
-            "again, run ",
-            command("recover", environment),
-            ", then ",
-            command("hold", environment, unit=unit),
+            f"review the local result with `{review}` and check the unit's resources; to deploy it again, run ",
+            retry_command(environment, unit),
         ),
         Severity.WARNING,
         environment,

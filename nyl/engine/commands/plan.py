@@ -1,5 +1,6 @@
 """`nyl plan`: preview a reconcile or a teardown, without taking the lease or writing state."""
 
+import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 
@@ -41,7 +42,7 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import redeploy_command, with_source_options
+from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
@@ -94,14 +95,21 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
 
 
 def plan_teardown(
-    workspace: Workspace, selection: Selection, concurrency: int | None = None, units: Sequence[str] = ()
+    workspace: Workspace,
+    selection: Selection,
+    concurrency: int | None = None,
+    units: Sequence[str] = (),
+    source: str | None = None,
 ) -> Report:
-    """Preview `nyl teardown` of `units`, or else of all, consumers first. `concurrency` overrides nyl.toml."""
+    """Preview `nyl teardown` of `units`, or else of all, consumers first.
+
+    `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use.
+    """
     workspace.listener(Step(None, "planning"))
     project, invocation = workspace.worktree, Invocation.unrendered(workspace, concurrency=concurrency)
     selected = select_environments(project.environments, project.groups, selection)
     named = units_by_environment(units, [environment.name for environment in selected]) or {}
-    jobs = {each.name: _section(invocation, each, named.get(each.name)) for each in selected}
+    jobs = {each.name: _section(invocation, each, named.get(each.name), source) for each in selected}
     with closing(invocation.sources):
         return Report(ReportKind.PLAN, invocation.interleave(jobs))
 
@@ -286,10 +294,10 @@ def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagn
         for row in units
         if row.stop and row.stop.cause is Cause.NEWER_COMMIT
     ]
-    stuck = [row for row in units if row.verdict is Action.BLOCKED]
+    stuck = [row for row in units if row.verdict in (Action.BLOCKED, Action.HELD)]
     restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
     warnings = condition_warnings(name, stuck, restored)
-    return (*superseded, *with_source_options(warnings, name, source.override, worktree=bool(source.worktree)))
+    return (*superseded, *with_run_options(warnings, name, RunOptions(source.override, bool(source.worktree))))
 
 
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:
@@ -340,14 +348,18 @@ def _stops_teardown(row: UnitReport) -> bool:
     return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)
 
 
-def _section(invocation: Invocation, environment: Environment, named: frozenset[str] | None) -> Job[EnvironmentReport]:
+def _section(
+    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
+) -> Job[EnvironmentReport]:
     try:
-        return (yield from _preview(invocation, environment, named))
+        return (yield from _preview(invocation, environment, named, revision))
     except NylError as error:
         return EnvironmentReport.failed(environment.name, error)
 
 
-def _preview(invocation: Invocation, environment: Environment, named: frozenset[str] | None) -> Job[EnvironmentReport]:
+def _preview(
+    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
+) -> Job[EnvironmentReport]:
     workspace, store, name = invocation.workspace, invocation.states.store(environment), environment.name
     snapshot, now = store.read(), workspace.clock.now()
     store.check_project(snapshot)
@@ -356,9 +368,10 @@ def _preview(invocation: Invocation, environment: Environment, named: frozenset[
     source = record.source_commit if record else None
     facts = RunFacts.preview(name, Source(source or ""), snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
+    recorded = RecordedUnits(workspace, name, store.access.repository, revision)
     if named is None:
         intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
-        check_decommission(workspace, environment, ledger, lifecycle.kinds)
+        check_decommission(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
     else:
         intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
         for unit in unknown_units(named, ledger.recorded):
@@ -369,9 +382,10 @@ def _preview(invocation: Invocation, environment: Environment, named: frozenset[
     deletions = lifecycle.deletions(ledger, RunOutcome())
     units = tuple(row for unit, row in planned_deletions(deletions, {}).items() if named is None or unit in named)
     in_turn = queued_deletions(deletions.record.decisions)
-    request = command("teardown", name, all=named is None, unit=sorted(named or ()))
+    request = command(
+        "teardown", name, all=named is None, unit=sorted(named or ()), source=revision and shlex.quote(revision)
+    )
     waits = tuple(warning for warning in waiting_warnings(name, deletions, request) if warning.unit not in in_turn)
-    recorded = RecordedUnits(workspace, name, store.access.repository)
     plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
     units = tuple(plans.shown(row) for row in units)
     return EnvironmentReport(

@@ -26,6 +26,7 @@ from nyl.engine.prepare.validation import has_claims
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.decision import RunRules
+from nyl.engine.rules.next_steps import RunOptions
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.teardown import Permissions, TeardownStatus
@@ -313,9 +314,20 @@ class ReconcileRun(Run):
             plan_digest=self._plan.digest if self._plan else None,
             local=self._request.local,
             failed_rollbacks=frozenset(filter(self._is_failed_rollback, self._outcome.ended)),
+            limits=self._limits,
         )
         self.verdicts, self.readable = conclusion.verdicts, conclusion.readable
         return conclusion
+
+    @property
+    def _limits(self) -> RunOptions:
+        request = self._request
+        return RunOptions(
+            has_units=self._only is not None,
+            leaving=request.deletions.only,
+            plan=str(request.plan) if request.plan else None,
+            shown=tuple(map(str, request.shown)),
+        )
 
     def _is_failed_rollback(self, name: str) -> bool:
         unit, recorded = self._prepared.units.get(name), self._resolver.ledger.snapshot.desired.get(name)

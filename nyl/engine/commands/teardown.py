@@ -108,7 +108,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     details: Mapping[str, object] = {}
     """Additional summary fields, such as sourceOverride."""
     repeated: CommandLine | None = None
-    """The command that continues the teardown, if a reconcile would not remember the request or its options."""
+    """The command that continues the teardown. A reconcile would forget its options, and do other work too."""
     redeploy: CommandLine | None = None
 
     @cached_property
@@ -223,7 +223,6 @@ class TeardownRun(Run):
         self._environment = environment
         self._approvals = approvals
         self._approver = approver
-        self._rejected = frozenset[str]()
         now = workspace.clock.now()
         self._intent = TeardownIntent(
             TeardownRequested(str(identity), now, request.reason or "teardown", request.confirm_removed),
@@ -263,8 +262,7 @@ class TeardownRun(Run):
         teardowns = self._lifecycle.agenda(self._ledger, self._units)
         yield teardowns
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied]
-        self._rejected = rejected_teardowns(teardowns.decide(), denied)
-        self._ledger.take_back(self._rejected, before)
+        self._ledger.take_back(rejected_teardowns(teardowns.decide(), denied), before)
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)
@@ -279,7 +277,7 @@ class TeardownRun(Run):
             named=self._units,
             requested=self._intent.requested,
             details=details,
-            repeated=_repeated(self._request, is_rejected=bool(self._rejected)),
+            repeated=_repeated(self._request),
             redeploy=redeploy_command(self._environment, self._ledger.snapshot),
         )
 
@@ -333,9 +331,7 @@ class TeardownRun(Run):
         }
 
 
-def _repeated(request: TeardownRequest, *, is_rejected: bool) -> CommandLine | None:
-    if not (is_rejected or request.source or request.allow_dependents or request.allow_incomplete):
-        return None
+def _repeated(request: TeardownRequest) -> CommandLine:
     return command(
         "teardown",
         request.environment,

@@ -71,6 +71,8 @@ class Stop(Struct, frozen=True):
     text: str = ""
     lifted_by: Grant | None = None
     """None if a reconcile cannot continue the unit until something else has happened."""
+    adoptable_run: str | None = None
+    """For an uncertain unit, the run that recorded a receipt for its current inputs."""
 
     @property
     def needs_consent(self) -> bool:

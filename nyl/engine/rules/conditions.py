@@ -22,7 +22,7 @@ def condition_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
         return _uncertain_warning(environment, unit, stop)
     if stop.cause in (Cause.FAILED, Cause.POLICY_DENIED):
         return _failed_warning(environment, unit, stop)
-    return _held_warning(environment, unit) if stop.cause is Cause.HELD and unit.detail else None
+    return _held_warning(environment, unit) if stop.cause is Cause.HELD else None
 
 
 def former_incarnation_warning(environment: str, unit: str, stop: Stop) -> Diagnostic:
@@ -78,8 +78,11 @@ def failed_attestations(
             )
 
 
-def _held_warning(environment: str, unit: UnitReport) -> Diagnostic:
-    message = Sentence(f"unit {unit.unit} of {environment} is held: ", unit.detail)
+def _held_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
+    pending = unit.detail or (unit.reason if unit.verdict is Action.HELD else "")
+    if not pending:
+        return None
+    message = Sentence(f"unit {unit.unit} of {environment} is held: ", pending)
     fix = Sentence("lift the hold with ", command("resume", environment, unit=unit.unit))
     return Diagnostic(Code.UNIT_HELD, message, fix, Severity.WARNING, environment, unit.unit)
 
@@ -87,6 +90,9 @@ def _held_warning(environment: str, unit: UnitReport) -> Diagnostic:
 def _uncertain_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
     if stop.needs_consent:
         fix = Sentence("check what the execution did; ", execution_step(environment, unit.unit, stop))
+    elif stop.adoptable_run is not None:
+        accept = command("recover", environment, unit=unit.unit, accept=stop.adoptable_run, reason=REASON)
+        fix = Sentence("check what the execution did, and adopt its recorded result with ", accept)
     elif stop.lifted_by is not None:
         fix = Sentence("run ", command("reconcile", environment), ", which recovers the unit")
     else:

@@ -335,6 +335,8 @@ def _decide_condition(condition: Condition, policy: RecoveryPolicy, inspected: I
             return Decision(DecisionStatus.READY, _retry_reason(condition))
         stop = failure_stop(condition.reason, condition.category, retryable=False)
         return Decision(DecisionStatus.FAILED, condition.reason, stop=stop)
+    if condition.needs_operator:
+        return _uncertain(condition.reason)
     if policy is RecoveryPolicy.CONVERGE:
         return Decision(DecisionStatus.READY, f"uncertain, but safe to run again: {condition.reason}", recovering=True)
     if isinstance(inspected, NotApplied):

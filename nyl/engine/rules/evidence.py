@@ -60,6 +60,14 @@ def evidence_of(unit: str, snapshot: StateSnapshot) -> tuple[EvidenceCheckpoint,
     )
 
 
+def adoptable_run(unit: str, key: str | None, snapshot: StateSnapshot) -> str | None:
+    """Return the newest run whose receipt can be adopted, if it would make a unit with this execution key current."""
+    document = snapshot.desired.get(unit)
+    if document is None or document.execution_key != key:
+        return None
+    return next((each.run for each in evidence_of(unit, snapshot) if each.adoptable), None)
+
+
 def _result(checkpoint: Checkpoint) -> str:
     if checkpoint.removed:
         return "removed"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from nyl.core.structs import replace
 from nyl.engine.rules.holds import lift_hold
-from nyl.engine.rules.takeover import inherited_entries
+from nyl.engine.rules.takeover import contradicts, inherited_entries
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, Hold, ObservedUnit, Work
 from nyl.state.model.snapshot import LocalRun, RunRef, StateSnapshot, with_stored_names
@@ -49,7 +49,7 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
     contested = changed | inherited_entries(with_stored_names(others, remote), ()).keys()
     conflicts = []
     for unit, (entry, *_) in inherited_entries(with_stored_names(runs, remote), ()).items():
-        if unit in contested and not _is_recorded(entry.checkpoint, remote.observed.get(unit)):
+        if unit in contested and contradicts(entry.checkpoint, remote.observed.get(unit)):
             conflicts.append(unit)
     return sorted(conflicts)
 
@@ -94,9 +94,3 @@ def _checkpoint(state: StateSnapshot, unit: str, read_artifact: ReadArtifact) ->
 
 def _holds(state: StateSnapshot) -> dict[str, Hold]:
     return {unit: replace(document.hold, pending=None) for unit, document in state.desired.items() if document.hold}
-
-
-def _is_recorded(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
-    if checkpoint is None:
-        return False
-    return observed is None if checkpoint.removed else observed == checkpoint.observed

@@ -6,6 +6,9 @@ otherwise starts with the command that shows it.
 
 import shlex
 from collections.abc import Iterable
+from functools import partial
+
+from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command, map_commands
@@ -20,6 +23,18 @@ DIGEST = "<digest>"
 """The placeholder for the digest of a plan that has not been shown."""
 
 _UNREVIEWED = (Cause.OUTSIDE_PLAN, Cause.UNSEEN)
+
+
+class RunOptions(Struct, frozen=True):
+    """The options that select a run's commit and limit its work."""
+
+    source: str | None = None
+    worktree: bool = False
+    has_units: bool = False
+    """Whether --unit was given."""
+    leaving: bool = False
+    plan: str | None = None
+    shown: tuple[str, ...] = ()
 
 
 def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | None = None) -> str:
@@ -47,7 +62,9 @@ def teardown_step(
     if grant.teardown and not run.has("allow-teardown"):
         run = run.with_options(allow_teardown_of=unit)
     if run.name == "teardown":
-        plan = command("plan", environment, teardown=True, unit=run.values("unit"), all=run.has("all"))
+        plan = command(
+            "plan", environment, teardown=True, unit=run.values("unit"), all=run.has("all"), source=run.values("source")
+        )
     else:
         # Only a preview plans the teardown of a unit that is still in use.
         plan = command("plan", environment, preview=run.has("allow-dependents"))
@@ -108,18 +125,29 @@ def newer_commit_step(environment: str) -> str:
     return Sentence(Phrase(on_terminal, in_workflow="see the run of the newer commit, which takes over this work"))
 
 
-def with_source_options(
-    diagnostics: Iterable[Diagnostic], environment: str, source: str | None, *, worktree: bool
+def with_run_options(
+    diagnostics: Iterable[Diagnostic], environment: str, options: RunOptions
 ) -> tuple[Diagnostic, ...]:
-    """Repeat --source or --worktree in the commands that continue a run. Otherwise they would deploy another commit."""
-    if not (source or worktree):
+    """Repeat a run's source and limits in the commands that continue it, so that they do no other work."""
+    if options == RunOptions():
         return tuple(diagnostics)
+    return tuple(
+        replace(each, fix=map_commands(each.fix, partial(_repeating, environment, options, each.unit)))
+        for each in diagnostics
+    )
 
-    def repeat(line: CommandLine) -> CommandLine:
-        continues = line.name in ("plan", "reconcile") and line.environment == environment and not line.has("teardown")
-        return line.with_options(source=source and shlex.quote(source), worktree=worktree) if continues else line
 
-    return tuple(replace(each, fix=map_commands(each.fix, repeat)) for each in diagnostics)
+def _repeating(environment: str, options: RunOptions, unit: str | None, line: CommandLine) -> CommandLine:
+    if line.name not in ("plan", "reconcile") or line.environment != environment or line.has("teardown"):
+        return line
+    line = line.with_options(source=options.source and shlex.quote(options.source), worktree=options.worktree)
+    # Such a command runs only the unit that the report has shown, and may be meant to lift --plan or --shown.
+    if line.name == "plan" or line.has("unit") or line.has("leaving"):
+        return line
+    if options.has_units:
+        return line.with_options(unit=unit)
+    plan = options.plan and shlex.quote(options.plan)
+    return line.with_options(leaving=options.leaving, plan=plan, shown=list(map(shlex.quote, options.shown)))
 
 
 def _without_consent(environment: str, stop: Stop) -> str:

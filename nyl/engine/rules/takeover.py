@@ -57,6 +57,8 @@ class DeadRunEntry(Struct, frozen=True):
     approval: Data | None = None
     wait: TeardownWait | None = None
     """The last recorded progress of an unfinished teardown."""
+    is_local: bool = False
+    """Whether a --local run recorded it. No lease ordered it before or after the results on the remote."""
 
     @property
     def work(self) -> Work:
@@ -181,7 +183,12 @@ class Takeover(Struct, dict=True):
             self.recovered.add(entry.unit)
         stored = snapshot.desired.get(unit)
         entry = _without_start([each for each in entries if not self._is_outdated(each)] or entries, stored, recorded)
-        settled = None if newer else self._imported_documents(entry, decision, stored, recorded)
+        if not newer:
+            settled = self._imported_documents(entry, decision, stored, recorded)
+        elif decision.fate is ImportOutcome.UNCERTAIN:
+            settled = self._contested_documents(entry, decision, stored, recorded)
+        else:
+            settled = None
         if settled is not None:
             self.touched.add(unit)
             if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
@@ -227,11 +234,27 @@ class Takeover(Struct, dict=True):
             return ImportedDocuments(document, self._uncertain(entry, decision.reason, recorded))
         return ImportedDocuments(document, entry.checkpoint)
 
+    def _contested_documents(
+        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, recorded: ObservedUnit | None
+    ) -> ImportedDocuments:
+        """Keep the remote's documents of a unit that has two results, and add the condition."""
+        document = desired if desired is not None and desired.unit.uid else _with_stored_hold(entry.document, desired)
+        executed = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
+        return ImportedDocuments(document, self._uncertain(executed, decision.reason, recorded))
+
     def _uncertain(self, entry: DeadRunEntry, reason: str, recorded: ObservedUnit | None) -> Checkpoint | None:
         identity = _identity(entry, recorded)
         if identity is None or self.at is None:
             return None
-        condition = Condition(ConditionState.UNCERTAIN, entry.run, self.at, reason, entry.key, work=entry.work)
+        condition = Condition(
+            ConditionState.UNCERTAIN,
+            entry.run,
+            self.at,
+            reason,
+            entry.key,
+            work=entry.work,
+            needs_operator=entry.is_local,
+        )
         # Keep the last receipt and the claims, because the resources that they describe may still exist.
         receipt = recorded.receipt if recorded else None
         teardown = entry.wait or (recorded.teardown if recorded else None)
@@ -274,10 +297,13 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
     `recorded` has changed since the dead run read it.
     """
     # A dead run's result never replaces one that was recorded after the run read the state.
+    if newer and _resolves_uncertainty(entry.checkpoint, recorded):
+        return ImportDecision(ImportOutcome.LATE)
+    if newer and entry.is_local and contradicts(entry.checkpoint, recorded):
+        reason = f"it has a result from the local run {entry.run}, and another one from a run on the remote"
+        return ImportDecision(ImportOutcome.UNCERTAIN, reason)
     if newer:
-        return ImportDecision(
-            ImportOutcome.LATE if _resolves_uncertainty(entry.checkpoint, recorded) else ImportOutcome.DROPPED
-        )
+        return ImportDecision(ImportOutcome.DROPPED)
     if entry.checkpoint is None and entry.document and entry.document.deletion and not is_permitted(entry.document):
         return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
     # With a start record but no result, the tool may have done all, some or none of its work.
@@ -286,6 +312,16 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
     if entry.work is Work.TEARDOWN:
         return _decide_teardown(entry.checkpoint)
     return _decide_execution(entry, entry.checkpoint, key)
+
+
+def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a result may have changed the resources, and differs from the one that is recorded."""
+    if checkpoint is None:
+        return True
+    if checkpoint.removed:
+        return observed is not None
+    condition = checkpoint.observed.condition
+    return checkpoint.effects and not (condition and condition.unstarted) and observed != checkpoint.observed
 
 
 def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
@@ -320,11 +356,14 @@ def _superseded_warning(environment: str, entry: DeadRunEntry, decision: ImportD
     uncertain = decision.fate is ImportOutcome.UNCERTAIN
     outcome = "the execution had effects, so the unit is uncertain" if uncertain else "the result no longer applies"
     fix = "no action is needed; the unit runs with its current inputs"
-    if uncertain:
+    accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
+    if uncertain and entry.is_local:
+        fix = Sentence("merge the commit that the local run deployed, then adopt its result with ", accept)
+    elif uncertain:
         fix = Sentence(
             "check the execution's effects; a unit whose recovery policy converges reruns automatically, otherwise "
             "adopt the result with ",
-            command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON),
+            accept,
             ", or use --retry instead of --accept to run it again",
         )
     return Diagnostic(
@@ -399,7 +438,9 @@ def _entry(unit: str, run: str, ref: RunRef, broken: bool) -> DeadRunEntry:
     key = executing or (document.execution_key if document else "")
     ended = DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
     approval = ref.record.approvals.get(unit)
-    return DeadRunEntry(unit, run, DeadRunCause.BROKEN if broken else ended, key, document, checkpoint, approval, wait)
+    return DeadRunEntry(
+        unit, run, DeadRunCause.BROKEN if broken else ended, key, document, checkpoint, approval, wait, ref.record.local
+    )
 
 
 def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:

@@ -22,7 +22,7 @@ from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
-from nyl.engine.rules.next_steps import redeploy_command, with_source_options
+from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.agenda import (
     RunFacts,
@@ -70,6 +70,8 @@ class Conclusion(Struct, frozen=True, dict=True):
     local: bool = False
     failed_rollbacks: frozenset[str] = frozenset()
     """The scripts that failed in a version older than their recorded one."""
+    limits: RunOptions = RunOptions()
+    """The options that limited the run, which its next steps repeat."""
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
@@ -191,12 +193,12 @@ class Conclusion(Struct, frozen=True, dict=True):
             *self.prepared.notices,
             *rename_warnings(self.ledger, leaving),
             *((leaving_warning(self.facts.environment, leaving, snapshot.desired),) if leaving else ()),
-            *self._with_source([stopped] if stopped else []),
-            *self._with_source(self._resolution_errors),
-            *self._with_source(deletion_warnings(self.facts.environment, self.deletions)),
+            *self._continuing([stopped] if stopped else []),
+            *self._continuing(self._resolution_errors),
+            *self._continuing(deletion_warnings(self.facts.environment, self.deletions)),
             *self.kinds.warnings,
             *self.ledger.takeover.warnings,
-            *self._with_source(warnings),
+            *self._continuing(warnings),
             *extra,
         )
         return replace(
@@ -216,9 +218,10 @@ class Conclusion(Struct, frozen=True, dict=True):
             redeploy=redeploy_command(self.prepared.environment, snapshot),
         )
 
-    def _with_source(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+    def _continuing(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         source = self.prepared.source
-        return with_source_options(diagnostics, self.facts.environment, source.override, worktree=bool(source.worktree))
+        options = replace(self.limits, source=source.override, worktree=bool(source.worktree))
+        return with_run_options(diagnostics, self.facts.environment, options)
 
     @property
     def _reported_details(self) -> dict[str, object]:

@@ -187,6 +187,10 @@ def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) ->
     # GITHUB_REF is the workflow's trigger. A workflow that was started on a branch can still check out a tag.
     if workspace.environ.get("GITHUB_REF", "").startswith("refs/heads/") and not is_checked_out_by_tag(repository):
         return False
+    # The Git plugin of Jenkins sets `origin/BRANCH` or `origin/tags/TAG`.
+    jenkins_ref = workspace.environ.get("GIT_BRANCH", "")
+    if jenkins_ref.startswith("origin/") and not jenkins_ref.startswith("origin/tags/"):
+        return False
     if remote.is_embedded:  # Offline, a pushed tag cannot be distinguished from a local one.
         return bool(tags_at(repository, commit))
     return commit in remote.matching_tips(["refs/tags/*"]).values()

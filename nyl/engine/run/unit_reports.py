@@ -20,6 +20,7 @@ from nyl.engine.rules.attestations import declared_reports, undeclared_reports
 from nyl.engine.rules.conditions import about_teardown, condition_warning, former_incarnation_warning
 from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain
 from nyl.engine.rules.drift import drift_warnings, health_of
+from nyl.engine.rules.evidence import adoptable_run
 from nyl.engine.rules.holds import (
     HeldDeclaration,
     apply_hold,
@@ -92,7 +93,7 @@ def run_verdict(
             approval=effective_policy(unit.rendered.approval, observed),
             location=unit.rendered.location,
         )
-    detail, stop = resolution.decision.reason, _stop_of(unit, resolution)
+    detail, stop = resolution.decision.reason, _stop_of(unit, resolution, ledger)
     if end.unstarted:
         detail = why_not_started(outcome) or detail
         stop = Stop(Cause.RUN_STOPPED, detail, Grant())
@@ -162,7 +163,7 @@ def status_verdict(
         attestations=declared_reports(unit.rendered.spec, ledger.attestations.of(unit.name))
         or undeclared_reports(observed, ledger.snapshot),
         run=running.get(unit.name) or _last_run(observed),
-        stop=_stop_of(unit, resolution) or retried,
+        stop=_stop_of(unit, resolution, ledger) or retried,
     )
 
 
@@ -325,17 +326,19 @@ def _recorded_report(
         approval=effective_policy(unit.rendered.approval, observed),
         changed=changes_of(unit, resolution, ledger),
         location=unit.rendered.location,
-        stop=_stop_of(unit, resolution),
+        stop=_stop_of(unit, resolution, ledger),
     )
 
 
-def _stop_of(unit: CheckedUnit, resolution: Resolution) -> Stop | None:
-    stop = resolution.decision.stop
+def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop | None:
+    stop, observed = resolution.decision.stop, ledger.observed_of(unit.name)
     if resolution.status is DecisionStatus.HELD:
         return Stop(Cause.HELD, resolution.decision.reason)
-    if stop is not None and stop.cause is Cause.UNCERTAIN and _recovers(unit, resolution):
+    if stop is None or stop.cause is not Cause.UNCERTAIN:
+        return stop
+    if _recovers(unit, resolution) and not (observed and observed.condition and observed.condition.needs_operator):
         return replace(stop, lifted_by=Grant())
-    return stop
+    return replace(stop, adoptable_run=adoptable_run(unit.name, resolution.key, ledger.snapshot))
 
 
 def _recovers(unit: CheckedUnit, resolution: Resolution) -> bool:

@@ -40,8 +40,8 @@ _OPERATIONS = {
 _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 _PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
 _APPROVING = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
-_SCOPING = frozenset({"unit", "leaving"})
-"""The generated workflows need neither, because they limit every unit to what a person has seen."""
+_SCOPING = frozenset({"unit", "leaving", "plan", "shown"})
+"""The generated workflows need none of these, because they limit every unit to what a person has seen."""
 
 
 @dataclass(frozen=True)

@@ -92,7 +92,9 @@ def write_runs(
     specs = {}
     for run, ref in runs.items():
         files = RunLayout().files(Batch(ref.checkpoints, ref.desired))
-        specs[refs.run(run)] = replace(committer.run(ref.record, files, _snapshots(ref)), from_nothing=True)
+        specs[refs.run(run)] = replace(
+            committer.run(replace(ref.record, local=True), files, _snapshots(ref)), from_nothing=True
+        )
     for run, sent in holds.items():
         signals = {
             signal_hold(unit): codec.encode(codec.SIGNAL, Signal(refs.environment, unit, hold))

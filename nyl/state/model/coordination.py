@@ -86,6 +86,8 @@ class RunRecord(Document, frozen=True):
     location: Data = {}
     """The refs and directory of the run's state; empty in records from earlier versions."""
     extra: Data = {}
+    local: bool = False
+    """Whether it was a --local run, published after the remote state had changed."""
 
 
 class Checkpoint(Struct, frozen=True):

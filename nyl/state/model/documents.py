@@ -294,6 +294,8 @@ class Condition(Document, frozen=True):
     """Whether this execution failed before its first effect."""
     owner: str | None = None
     """For a refused claim, the unit that owns the resource, as `environment/unit`."""
+    needs_operator: bool = False
+    """Whether the unit waits for `nyl recover` whatever its recovery policy, because a rerun would undo local work."""
 
 
 class TeardownWait(Document, frozen=True):

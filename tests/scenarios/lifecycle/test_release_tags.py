@@ -56,7 +56,7 @@ def test_a_workflow_that_checks_out_a_tag_deploys_it(world: World, trigger: str)
 def test_a_late_job_of_a_branch_is_stopped_although_its_commit_has_a_tag(world: World) -> None:
     push_tag(world)
     clone = checkout_action(world, world.git("rev-parse", "release"))
-    for variables in ({"GITHUB_REF": "refs/heads/main"}, {"CI_COMMIT_BRANCH": "main"}):
+    for variables in ({"GITHUB_REF": "refs/heads/main"}, {"CI_COMMIT_BRANCH": "main"}, {"GIT_BRANCH": "origin/main"}):
         assert world.reconcile(cwd=clone, environ=variables, exits=1).codes == SUPERSEDED
     world.git("checkout", "-q", "-B", "main", cwd=clone)
     assert world.reconcile(cwd=clone, exits=1).codes == SUPERSEDED

@@ -23,4 +23,8 @@ def test_a_removed_unit_is_torn_down_with_its_corrected_module(world: World) -> 
     fixes = [each["fix"] for each in world.reconcile("--allow-teardown", exits=3).diagnostics]
     assert any("`nyl teardown -e dev --unit disk --source HEAD`" in fix for fix in fixes)
     world.write("disk/main.tf", _MODULE.replace("true", "false")).commit()
-    assert world.report("teardown", "-e", "dev", "--unit", "disk", "--source", "HEAD").verdicts() == {"disk": "removed"}
+    corrected = ("--unit", "disk", "--source", "HEAD")
+    digest = world.plan("--teardown", *corrected).json["environments"]["dev"]["units"]["disk"]["changeDigest"]
+    assert world.report("teardown", "-e", "dev", *corrected, f"--approve=disk={digest}").verdicts() == {
+        "disk": "removed"
+    }

@@ -60,16 +60,46 @@ def test_results_of_different_units_are_all_kept(world: World) -> None:
     world.nyl("state", "check", "-e", "dev")
 
 
-def test_a_unit_that_ran_on_both_sides_keeps_the_remote_result_with_a_warning(world: World) -> None:
+def test_a_unit_that_ran_on_both_sides_is_uncertain_until_it_is_retried(world: World) -> None:
     world.reconcile(*APPROVED, "--unit", "web", "--reapply", "--reason", "outage")
     deploy_in_ci(world)
-    recorded = world.stored("observed/units/web.yaml")
+    receipt = world.stored("observed/units/web.yaml")["receipt"]
     published = publish(world)
     assert [each["unit"] for each in published.diagnostics if each["code"] == "NYL-RUN-SUPERSEDED"] == ["web"]
     assert "Nyl-Local" in world.git("log", published.json["details"]["kept"] + "^@")
-    follow_fix(world, published, "NYL-RUN-UNIMPORTED")
-    assert (world.stored("observed/units/web.yaml"), world.ran()) == (recorded, [])
+    assert follow_fix(world, published, "NYL-RUN-UNIMPORTED", exits=4).verdicts()["web"] == "uncertain"
+    assert (world.stored("observed/units/web.yaml")["receipt"], world.ran()) == (receipt, [])
     follow_fix(world, published, "NYL-RUN-SUPERSEDED")
+    assert world.reconcile().verdicts()["web"] == "executed"
+
+
+@pytest.mark.parametrize("remote_tears_down", [False, True])
+def test_a_teardown_on_one_side_and_an_update_on_the_other_are_uncertain(world: World, remote_tears_down: bool) -> None:
+    if remote_tears_down:
+        world.reconcile(*APPROVED, "--unit", "seed", "--reapply", "--reason", "outage")
+        world.nyl("teardown", "-e", "dev", "--unit", "seed", cwd=world.clone("ci"))
+    else:
+        world.nyl("teardown", "-e", "dev", "--unit", "seed", "--local")
+        deploy_in_ci(world, "seed")
+    published = publish(world.forget())
+    assert follow_fix(world, published, "NYL-RUN-UNIMPORTED", exits=4).verdicts()["seed"] == "uncertain"
+    follow_fix(world, published, "NYL-RUN-SUPERSEDED")
+    assert (world.reconcile().verdicts()["seed"], world.ran()) == ("executed", ["seed"])
+    world.nyl("state", "check", "-e", "dev")
+
+
+def test_a_run_before_the_merge_does_not_undo_a_local_result(world: World) -> None:
+    world.unit("web", idempotent=True).commit()
+    world.reconcile()
+    world.unit("web", idempotent=True, script="true").commit(push=False)
+    world.reconcile(*APPROVED)
+    deploy_in_ci(world, "seed")
+    publish(world)
+    assert world.reconcile(cwd=world.tmp / "ci", exits=4).verdicts()["web"] == "uncertain"
+    world.git("pull", "--rebase", "origin", "main")
+    world.git("push", "origin", "main")
+    follow_fix(world, world.report("status", "-e", "dev", exits=4), "NYL-UNIT-UNCERTAIN")
+    assert (world.reconcile().verdicts()["web"], world.ran()) == ("current", [])
 
 
 def test_a_rename_on_the_remote_does_not_supersede_a_local_result(world: World) -> None:

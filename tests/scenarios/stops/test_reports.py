@@ -1,5 +1,7 @@
 """Reports offer only steps that work, and leave the words of tools and people unchanged."""
 
+import re
+import shlex
 import shutil
 from pathlib import Path
 
@@ -164,3 +166,24 @@ def test_the_hint_after_a_failed_rollback_deploys_the_promoted_commit_again(proj
     reader.follow(reader.fix("app"), "app")
     reader.follow(reader.fix("app"), "app")  # the replacement is shown first
     assert (project.disks / "app").read_text() == "a"
+
+
+@pytest.mark.parametrize(
+    "run", ["reconcile --plan plan.json", "reconcile --shown plan.json", "reconcile --unit job", "teardown --unit job"]
+)
+def test_an_approval_keeps_the_limits_of_the_run_that_asked_for_it(project: Project, run: str) -> None:
+    project.unit("job", approval="manual", teardown=["true"]).deploy("--approve", "job")
+    project.unit("job", approval="manual", teardown=["true"], script="true").commit()
+    (project.root / ".git/info/exclude").write_text("plan.json")
+    project.write("plan.json", project.plan().stdout).disk(zone="b").commit()
+    name, *options = run.split()
+    stopped = project.report(name, "-e", "dev", *options, exits=2)
+    (fix,) = (each["fix"] for each in stopped.diagnostics if each.get("unit") == "job")
+    approved = project.report(*shlex.split(re.findall("`nyl (.*?)`", fix)[-1]), exits=None)
+    assert (approved.verdicts()["job"] in ("executed", "removed"), project.destroyed()) == (True, [])
+
+
+def test_the_plan_of_a_held_change_says_how_to_resume(project: Project) -> None:
+    project.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "incident")
+    project.disk(zone="b").commit()
+    assert "`nyl resume -e dev --unit db`" in project.plan().stderr
