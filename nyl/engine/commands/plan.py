@@ -41,6 +41,7 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import tip_warning
+from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.permissions import Permission
@@ -296,7 +297,7 @@ def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagn
     ]
     stuck = [row for row in units if row.verdict in (Action.BLOCKED, Action.HELD)]
     restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
-    warnings = condition_warnings(name, stuck, restored)
+    warnings = (*condition_warnings(name, stuck, restored), *former_incarnation_warnings(name, stuck))
     return (*superseded, *with_run_options(warnings, name, RunOptions(source.override, bool(source.worktree))))
 
 

@@ -25,11 +25,13 @@ def condition_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
     return _held_warning(environment, unit) if stop.cause is Cause.HELD else None
 
 
-def former_incarnation_warning(environment: str, unit: str, stop: Stop) -> Diagnostic:
-    """Return the warning for a unit that waits for a deletion, which --unit skips."""
-    message = Sentence(f"unit {unit} cannot start: ", stop.text)
+def former_incarnation_warnings(environment: str, units: Iterable[UnitReport]) -> Iterator[Diagnostic]:
+    """Warn about units that wait for a deletion. A run that does deletions reports the deletion instead."""
     fix = Sentence("run ", command("reconcile", environment), ", because a run of selected units deletes nothing")
-    return Diagnostic(Code.TEARDOWN_PENDING, message, fix, Severity.WARNING, environment, unit)
+    for unit in units:
+        if unit.stop is not None and unit.stop.cause is Cause.FORMER_INCARNATION:
+            message = Sentence(f"unit {unit.unit} cannot start: ", unit.stop.text)
+            yield Diagnostic(Code.TEARDOWN_PENDING, message, fix, Severity.WARNING, environment, unit.unit)
 
 
 def about_teardown(warning: Diagnostic) -> Diagnostic:

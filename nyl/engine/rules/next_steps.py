@@ -147,7 +147,9 @@ def _repeating(environment: str, options: RunOptions, unit: str | None, line: Co
     if options.has_units:
         return line.with_options(unit=unit)
     plan = options.plan and shlex.quote(options.plan)
-    return line.with_options(leaving=options.leaving, plan=plan, shown=list(map(shlex.quote, options.shown)))
+    # Any other command after --leaving is meant to create or update a unit.
+    leaving = options.leaving and bool(line.digests)
+    return line.with_options(leaving=leaving, plan=plan, shown=list(map(shlex.quote, options.shown)))
 
 
 def _without_consent(environment: str, stop: Stop) -> str:

@@ -15,7 +15,7 @@ from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitRep
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
 from nyl.engine.rules.attestations import needs_write, settle
-from nyl.engine.rules.conditions import with_rollback_fix
+from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
 from nyl.engine.rules.decision import DecisionStatus, without_sensitive_values
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.drift import outdated_observations
@@ -199,6 +199,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             *self.kinds.warnings,
             *self.ledger.takeover.warnings,
             *self._continuing(warnings),
+            *self._at_source(former_incarnation_warnings(self.facts.environment, rows if self.only else ())),
             *extra,
         )
         return replace(
@@ -219,9 +220,11 @@ class Conclusion(Struct, frozen=True, dict=True):
         )
 
     def _continuing(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+        return self._at_source(with_run_options(diagnostics, self.facts.environment, self.limits))
+
+    def _at_source(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         source = self.prepared.source
-        options = replace(self.limits, source=source.override, worktree=bool(source.worktree))
-        return with_run_options(diagnostics, self.facts.environment, options)
+        return with_run_options(diagnostics, self.facts.environment, RunOptions(source.override, bool(source.worktree)))
 
     @property
     def _reported_details(self) -> dict[str, object]:

@@ -17,7 +17,7 @@ from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.rules.attestations import declared_reports, undeclared_reports
-from nyl.engine.rules.conditions import about_teardown, condition_warning, former_incarnation_warning
+from nyl.engine.rules.conditions import about_teardown, condition_warning
 from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain
 from nyl.engine.rules.drift import drift_warnings, health_of
 from nyl.engine.rules.evidence import adoptable_run
@@ -260,7 +260,7 @@ def resolution_errors(
         diagnostic
         for name, resolution in resolutions.items()
         if only is None or name in only
-        for diagnostic in _diagnostics(environment, name, resolution, skips_deletions=only is not None)
+        for diagnostic in _diagnostics(environment, name, resolution)
     )
 
 
@@ -397,10 +397,7 @@ def _status_detail(observed: ObservedUnit | None, status: DecisionStatus, otherw
     return Clauses(otherwise, describe_repair(repair) if repair else "")
 
 
-def _diagnostics(environment: str, unit: str, resolution: Resolution, *, skips_deletions: bool) -> Iterator[Diagnostic]:
-    stop = resolution.decision.stop
-    if skips_deletions and stop is not None and stop.cause is Cause.FORMER_INCARNATION:
-        yield former_incarnation_warning(environment, unit, stop)
+def _diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
     if resolution.kept_commit is not None:
         message = f"unit {unit} is forward-only and keeps its receipt from commit {resolution.kept_commit[:12]}"
         fix = (

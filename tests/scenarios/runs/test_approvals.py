@@ -320,7 +320,7 @@ def test_a_teardown_on_request_is_approved_with_it_or_later(planned: World) -> N
     request = ("teardown", "-e", "dev", "--unit", "net")
     requested = planned.report(*request, exits=2)
     assert requested.verdicts() == {"net": "pending-teardown"}
-    assert "`nyl reconcile -e dev --approve net=<digest>`" in str(requested.diagnostics)
+    assert "`nyl teardown -e dev --unit net --approve net=<digest>`" in str(requested.diagnostics)
     assert "NYL-APPROVAL-INVALID" in planned.report(*request, "--approve", "other", exits=1).codes
     removed = planned.report(*request, "--approve-all")
     assert (removed.verdicts(), approval_of(removed)) == ({"net": "removed"}, (False, False))
