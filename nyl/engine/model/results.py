@@ -13,7 +13,6 @@ from nyl.core.sentences import CommandLine, Phrase
 from nyl.core.system import SpooledText
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.stops import Cause, ProducerWait, Stop
-from nyl.project.units import ApprovalPolicy
 from nyl.units.outcomes import ResourceChange, ResourceValues
 
 if TYPE_CHECKING:
@@ -329,8 +328,6 @@ class UnitReport(Struct, frozen=True):
     """The masked plan text, to be read with `str()`; None if the kind cannot plan."""
     location: Location | None = None
     """The unit's declaration. Used only for warnings."""
-    approval: ApprovalPolicy | None = None
-    """The unit's approval policy. Used only for warnings."""
     moved_from: str | None = None
     """The previous name, if the run renames the unit."""
     destructions: tuple[str, ...] | None = None

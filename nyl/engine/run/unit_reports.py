@@ -25,7 +25,6 @@ from nyl.engine.rules.holds import (
     HeldDeclaration,
     apply_hold,
     describe_repair,
-    effective_policy,
     held_detail,
     repair_of,
     with_pending,
@@ -90,7 +89,6 @@ def run_verdict(
             finished_report(ended, unit.rendered.kind, recovers=_recovers(unit, resolution)),
             execution_key=ended.started.document.execution_key,
             outputs=_outputs(unit, observed) if isinstance(ended.outcome, Succeeded) else None,
-            approval=effective_policy(unit.rendered.approval, observed),
             location=unit.rendered.location,
         )
     detail, stop = resolution.decision.reason, _stop_of(unit, resolution, ledger)
@@ -323,7 +321,6 @@ def _recorded_report(
         execution_key=resolution.key,
         run=_last_run(observed),
         nyl_version=_other_version(observed),
-        approval=effective_policy(unit.rendered.approval, observed),
         changed=changes_of(unit, resolution, ledger),
         location=unit.rendered.location,
         stop=_stop_of(unit, resolution, ledger),

@@ -1,5 +1,6 @@
 """Every command reports the same cause for a stop, and its fix lifts the stop without destroying anything unseen."""
 
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -80,6 +81,16 @@ def cases() -> Iterator[object]:
 
 def test_every_cause_has_a_row() -> None:
     assert {row.cause for row in ROWS} == set(Cause)
+
+
+def test_the_manual_and_the_schemas_list_every_cause() -> None:
+    root = Path(__file__).parents[3]
+    assert set(re.findall(r"^\| `([a-z-]+)` \|", (root / "docs/reference/stops.md").read_text(), re.MULTILINE)) == set(
+        Cause
+    )
+    for kind in ("Plan", "Reconcile", "Status", "Teardown"):
+        schema = (root / f"nyl/report/schemas/{kind}Report.json").read_text()
+        assert [cause for cause in Cause if f'"{cause}"' not in schema] == []
 
 
 @pytest.mark.parametrize(("row", "checks"), list(cases()))
