@@ -250,19 +250,17 @@ ROWS = (
         replacing(approval={"mode": "manual", "bind": "plan", "requireDigest": True}),
         command=f"{RECONCILE} --approve db",
         agreeing=(),
-        in_workflows=False,
     ),
     Row(
         Cause.INPUTS_DIFFER,
         producer_changes_approved_inputs,
         command=f"{RECONCILE} --unit zones --unit db --reapply --reason test --approve zones --approve db",
         agreeing=(),
-        in_workflows=False,
     ),
     Row(Cause.PLAN_DIFFERS, replacing(approval="manual"), "", f"{RECONCILE} --approve {OTHER_DIGEST}", ()),
     Row(Cause.LOCAL_RUN, replacing(unsafe=True), "", f"{RECONCILE} --local", (f"{PLAN} --local",), in_workflows=False),
     Row(Cause.UNSAFE_RERUN, lambda project: drifted(project, unsafe=True), workflow="nyl-reconcile"),
-    Row(Cause.REPAIRED, repaired, in_workflows=False),
+    Row(Cause.REPAIRED, repaired),
     Row(Cause.OUTSIDE_PLAN, changed_after_the_plan, "", f"{RECONCILE} --plan ../plan.json", ()),
     Row(
         Cause.UNSEEN,
@@ -314,7 +312,7 @@ ROWS = (
     Row(Cause.UNCERTAIN, faulty("uncertain"), manual_step=repair),
     Row(Cause.HELD, held, is_quick=True),
     Row(Cause.DRIFTED, lambda project: drifted(project.environment(driftRepair="manual"), approval="manual")),
-    Row(Cause.PRODUCER, producer_needs_approval, unit="app", waits_for="db", in_workflows=False),
+    Row(Cause.PRODUCER, producer_needs_approval, unit="app", waits_for="db"),
     Row(Cause.ATTESTATION, unattested, unit="app", destroys=()),
     Row(Cause.PROMOTION, unpromoted, environment="prod", unit="app", destroys=()),
     Row(
@@ -324,7 +322,6 @@ ROWS = (
         f"{RECONCILE} --unit db",
         (f"{PLAN} --unit db",),
         destroys=(),
-        in_workflows=False,
     ),
     Row(
         Cause.RUN_STOPPED,
@@ -335,7 +332,6 @@ ROWS = (
         waits_for="app",
         manual_step=fix_the_error,
         destroys=(),
-        in_workflows=False,
     ),
     Row(
         Cause.ERROR,
@@ -344,7 +340,6 @@ ROWS = (
         unit="job",
         manual_step=fix_the_error,
         destroys=(),
-        in_workflows=False,
     ),
     Row(
         Cause.TEARDOWN_NOT_ALLOWED,
