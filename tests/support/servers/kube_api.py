@@ -1,19 +1,20 @@
 """A real etcd and kube-apiserver on the loopback interface. No controllers run, so Jobs never start."""
 
-import itertools
 import json
 import socket
 import ssl
 import subprocess
 import time
-from collections.abc import Iterator, Mapping
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
-from http.client import HTTPSConnection
+from http.client import HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
 from tests.support.tools import tool
 
+CERTIFICATE = "certs/apiserver.crt"
 CONTEXT = "test"
 ADMIN, GUEST = "admin", "guest"
 """User names, which are also their tokens. The guest has only the permissions from `grant`."""
@@ -23,21 +24,15 @@ class KubeApi:
     """A client for the server. Tests share it and isolate themselves with `unique_name`."""
 
     def __init__(self, port: int, certificate: Path) -> None:
-        self._port = port
+        self.port = port
         self._certificate = certificate
-        self._counter = itertools.count()
 
     def unique_name(self) -> str:
-        return f"test-{next(self._counter)}"
+        return f"test-{uuid.uuid4().hex[:8]}"
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Return the response document, or None for 404. PATCH is a merge patch."""
-        context = ssl.create_default_context(cafile=self._certificate)
-        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": content_type, "User-Agent": "test"}
-        with closing(HTTPSConnection("127.0.0.1", self._port, context=context, timeout=60)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
+        with self._response(method, path, body, timeout=60) as response:
             text = response.read().decode()
         if response.status == 404:
             return None
@@ -47,6 +42,21 @@ class KubeApi:
 
     def get(self, path: str) -> Any:
         return self.request("GET", path)
+
+    def watch(self, path: str) -> Iterator[Any]:
+        """Yield the existing objects of a collection, then each new version, until the server ends the watch."""
+        with self._response("GET", f"{path}?watch=true&resourceVersion=0", None, timeout=None) as response:
+            events = map(json.loads, response)
+            yield from (event["object"] for event in events if event["type"] in ("ADDED", "MODIFIED"))
+
+    @contextmanager
+    def _response(self, method: str, path: str, body: object, timeout: float | None) -> Iterator[HTTPResponse]:
+        context = ssl.create_default_context(cafile=self._certificate)
+        content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": content_type, "User-Agent": "test"}
+        with closing(HTTPSConnection("127.0.0.1", self.port, context=context, timeout=timeout)) as connection:
+            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            yield connection.getresponse()
 
     def wait_for(self, path: str) -> None:
         for _ in range(1200):
@@ -72,14 +82,14 @@ class KubeApi:
         binding = {"roleRef": {"kind": "Role", **metadata}, "subjects": [{"kind": "User", "name": GUEST}]}
         self.request("POST", f"{base}/rolebindings", {"metadata": metadata, **binding})
 
-    def write_kubeconfig(self, path: Path, user: str = ADMIN, port: int | None = None) -> None:
-        server = {"server": f"https://127.0.0.1:{port or self._port}", "certificate-authority": str(self._certificate)}
+    def write_kubeconfig(self, path: Path, user: str = ADMIN, port: int | None = None, namespace: str = "") -> None:
+        server = {"server": f"https://127.0.0.1:{port or self.port}", "certificate-authority": str(self._certificate)}
         document = {
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{"name": CONTEXT, "cluster": server}],
             "users": [{"name": CONTEXT, "user": {"token": user}}],
-            "contexts": [{"name": CONTEXT, "context": {"cluster": CONTEXT, "user": CONTEXT}}],
+            "contexts": [{"name": CONTEXT, "context": {"cluster": CONTEXT, "user": CONTEXT, "namespace": namespace}}],
             "current-context": CONTEXT,
         }
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -120,13 +130,23 @@ def kube_api_server(directory: Path) -> Iterator[KubeApi]:
             --enable-aggregator-routing
             --disable-admission-plugins=ServiceAccount,MutatingAdmissionWebhook,ValidatingAdmissionWebhook"""
         for program, flags in ((etcd, etcd_flags), (apiserver, apiserver_flags)):
-            log = stack.enter_context((directory / f"{program.name}.log").open("wb"))
-            process = subprocess.Popen([program, *flags.split()], cwd=directory, env={}, stdout=log, stderr=log)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-        api = KubeApi(port, directory / "certs/apiserver.crt")
+            stack.enter_context(running([program, *flags.split()], directory / f"{program.name}.log", {}))
+        api = KubeApi(port, directory / CERTIFICATE)
         api.wait_for("/readyz")
         yield api
+
+
+@contextmanager
+def running(command: Sequence[str | Path], log: Path, environ: Mapping[str, str]) -> Iterator[None]:
+    """Run a server in the directory of its log."""
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(command, cwd=log.parent, env=environ, stdout=output, stderr=output) as process,
+    ):
+        try:
+            yield
+        finally:
+            process.kill()
 
 
 @contextmanager

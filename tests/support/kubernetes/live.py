@@ -1,0 +1,100 @@
+"""A client for the Argo CD that `scripts/with-argocd` starts."""
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, TypeVar
+
+from tests.support.servers.argocd import ARGO, DIRECTORY, PORT
+from tests.support.servers.kube_api import CERTIFICATE, KubeApi
+from tests.support.servers.workloads import GROUPS, now, settle
+
+_REFRESH = "argocd.argoproj.io/refresh"
+_PATIENCE_SECONDS = 120
+_T = TypeVar("_T")
+
+
+class ArgoCD:
+    """Tests share the instance, so each uses its own names for Applications and namespaces."""
+
+    def __init__(self) -> None:
+        self.directory = Path(os.environ[DIRECTORY])
+        self.api = KubeApi(int(os.environ[PORT]), self.directory / CERTIFICATE)
+
+    def application(self, name: str) -> Any:
+        """Return an Application, or None."""
+        return self.api.get(f"{ARGO}/applications/{name}")
+
+    def applications(self, repository: Path) -> list[Any]:
+        """Return the Applications that read a repository."""
+        return [item for item in self.api.get(f"{ARGO}/applications")["items"] if str(repository) in str(item["spec"])]
+
+    def get(self, resource: str, namespace: str, name: str) -> Any:
+        """Return a workload or a core object, or None."""
+        return self.api.get(f"{GROUPS.get(resource, '/api/v1')}/namespaces/{namespace}/{resource}/{name}")
+
+    def uids(self, *namespaces: str) -> dict[str, str]:
+        """Return the UIDs of namespaces and their workloads. Argo CD recreates deleted objects and then looks healthy."""
+        return {path: item["metadata"]["uid"] for namespace in namespaces for path, item in self._objects(namespace)}
+
+    def annotate(self, name: str, key: str, value: str) -> None:
+        self.api.request("PATCH", f"{ARGO}/applications/{name}", {"metadata": {"annotations": {key: value}}})
+
+    def refresh(self, *names: str) -> None:
+        """Make Applications read the head of their branch, which Argo CD otherwise caches for three minutes."""
+        for name in names:
+            self.annotate(name, _REFRESH, "normal")
+        for name in names:
+            self.until(lambda name=name: _REFRESH not in str((self.application(name) or {}).get("metadata")), name)
+
+    def confirm_deletion(self, name: str) -> None:
+        self.annotate(name, "argocd.argoproj.io/deletion-approved", now())
+
+    def settle(self, resource: str, namespace: str, name: str) -> None:
+        """Let a workload with a `slow` image finish."""
+        settle(self.api, resource, self.until(lambda: self.get(resource, namespace, name)))
+
+    def wait_until_synced(self, *names: str, health: str = "Healthy") -> None:
+        """Refresh each Application in turn, and wait until it is Synced and idle."""
+        for name in names:
+            self.until(lambda name=name: self.application(name), name)
+            self.refresh(name)
+            self.until(lambda name=name: _state(self.application(name)) == ("Synced", health), name)
+
+    def until(self, condition: Callable[[], _T], *shown: str) -> _T:
+        """Return the first true value of `condition`. A timeout shows the Applications `shown`."""
+        deadline = time.monotonic() + _PATIENCE_SECONDS
+        while not (value := condition()):
+            assert time.monotonic() < deadline, "\n".join(_summary(self.application(name)) for name in shown)
+            time.sleep(0.2)
+        return value
+
+    def forget(self, repository: Path) -> None:
+        """Delete a repository's Applications but not their objects, so that the controller stops working on them."""
+        while applications := self.applications(repository):
+            for path in (f"{ARGO}/applications/{item['metadata']['name']}" for item in applications):
+                self.api.request("PATCH", path, {"metadata": {"finalizers": None}})
+                self.api.request("DELETE", path)
+
+    def _objects(self, namespace: str) -> Iterator[tuple[str, Any]]:
+        if found := self.api.get(f"/api/v1/namespaces/{namespace}"):
+            yield namespace, found
+        for resource in GROUPS.keys() - {"jobs"}:
+            for item in self.api.get(f"{GROUPS[resource]}/namespaces/{namespace}/{resource}")["items"]:
+                yield f"{namespace}/{resource}/{item['metadata']['name']}", item
+
+
+def _state(application: Any) -> tuple[str, str] | None:
+    status = application.get("status", {})
+    if "operation" in application:
+        return None
+    return status.get("sync", {}).get("status"), status.get("health", {}).get("status")
+
+
+def _summary(application: Any) -> str:
+    if application is None:
+        return "The Application does not exist."
+    status = application.get("status", {})
+    message = status.get("operationState", {}).get("message")
+    return f"{_state(application)} {message} {status.get('conditions')} {status.get('resources')}"

@@ -1,0 +1,115 @@
+"""Start Argo CD and a Kubernetes API server, run a command, and stop them. `scripts/with-argocd` calls this.
+
+The controller's metrics listen on every address, so this must run in a network namespace that has only loopback.
+"""
+
+import fcntl
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from tests.support.environment import TOOL_PATH, clean_environment
+from tests.support.servers.kube_api import KubeApi, definition, kube_api_server, running
+from tests.support.servers.workloads import run_workloads
+from tests.support.tools import tool
+
+ARGO = "/apis/argoproj.io/v1alpha1/namespaces/argocd"
+DIRECTORY, PORT = "NYL_TEST_ARGOCD", "NYL_TEST_ARGOCD_PORT"
+"""The variables that give the command the directory with the servers' logs, and the API server's port."""
+
+_REDIS = "--redis=127.0.0.1:6379"
+_SERVERS = {
+    "argocd-repo-server": f"--address=127.0.0.1 --port=8081 --disable-tls --metrics-port=8084 {_REDIS}",
+    "argocd-application-controller": "--repo-server=127.0.0.1:8081 --repo-server-plaintext --commit-server=127.0.0.1:1 "
+    f"--app-resync-jitter=0 {_REDIS}",
+    "argocd-applicationset-controller": "--argocd-repo-server=127.0.0.1:8081 --repo-server-plaintext "
+    "--enable-scm-providers=false --metrics-addr=127.0.0.1:8085 --probe-addr=127.0.0.1:8086",
+}
+_CONTROLLERS = "garbage-collector-controller,namespace-controller,persistentvolumeclaim-protection-controller"
+_SET_FLAGS, _UP = 0x8914, 0x1
+"""SIOCSIFFLAGS and IFF_UP. Loopback is down in a new namespace, and `ip` may not be installed."""
+
+
+def main(command: list[str]) -> int:
+    with socket.socket() as handle:
+        fcntl.ioctl(handle, _SET_FLAGS, struct.pack("16sH22x", b"lo", _UP))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="argocd-") as name, _argocd(Path(name)) as api:
+        variables = {DIRECTORY: name, PORT: str(api.port), "KUBECONFIG": f"{name}/kubeconfig"}
+        return subprocess.call(command, env=os.environ | variables)
+
+
+@contextmanager
+def _argocd(directory: Path) -> Iterator[KubeApi]:
+    argocd, redis, manager = tool("argocd"), tool("redis-server"), tool("kube-controller-manager")
+    kubeconfig = directory / "kubeconfig"
+    (directory / "tmp").mkdir()
+    environ = clean_environment(directory / "home") | {
+        "PATH": TOOL_PATH,
+        "KUBECONFIG": str(kubeconfig),
+        "TMPDIR": str(directory / "tmp"),
+        "ARGOCD_FAKE_IN_CLUSTER": "true",  # https://kubernetes.default.svc means the kubeconfig's server.
+        "ARGOCD_GPG_ENABLED": "false",
+        "ARGOCD_SYNC_WAVE_DELAY": "0",
+        "ARGOCD_ASK_PASS_SOCK": str(directory / "ask.sock"),
+        "ARGOCD_SSH_DATA_PATH": str(directory / "ssh"),
+        "ARGOCD_TLS_DATA_PATH": str(directory / "tls"),
+        "ARGOCD_PLUGINSOCKFILEPATH": str(directory / "plugins"),
+    }
+    with ExitStack() as stack:
+        stack.enter_context(running([redis, "--bind", "127.0.0.1", "--save", ""], directory / "redis.log", {}))
+        api = stack.enter_context(kube_api_server(directory))
+        api.write_kubeconfig(kubeconfig, namespace="argocd")
+        _install(api)
+        flags = f"--kubeconfig={kubeconfig} --secure-port=0 --leader-elect=false --controllers={_CONTROLLERS}"
+        stack.enter_context(running([manager, *flags.split()], directory / f"{manager.name}.log", {}))
+        for name, flags in _SERVERS.items():
+            variables = environ | {"ARGOCD_BINARY_NAME": name}
+            stack.enter_context(running([argocd, *flags.split()], directory / f"{name}.log", variables))
+        run_workloads(api)
+        _wait_for_port(8081, directory)
+        yield api
+
+
+def _install(api: KubeApi) -> None:
+    """Create what Argo CD needs to start. Its package has no CRDs, so these validate nothing."""
+    anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+    for kind in ("Application", "AppProject", "ApplicationSet"):
+        crd = definition("argoproj.io", kind, dict.fromkeys(("spec", "status", "operation"), anything), "v1alpha1")
+        if kind == "ApplicationSet":
+            crd["spec"]["versions"][0]["subresources"] = {"status": {}}
+        api.define(crd)
+        api.wait_for(f"{ARGO}/{kind.lower()}s")
+    api.create_namespace("argocd")
+    labels, core = {"app.kubernetes.io/part-of": "argocd"}, "/api/v1/namespaces/argocd"
+    api.request("POST", f"{core}/configmaps", {"metadata": {"name": "argocd-cm", "labels": labels}})
+    secret = {"metadata": {"name": "argocd-secret", "labels": labels}, "stringData": {"server.secretkey": "test"}}
+    api.request("POST", f"{core}/secrets", secret)
+    everything = {
+        "sourceRepos": ["*"],
+        "destinations": [{"server": "*", "namespace": "*"}],
+        "clusterResourceWhitelist": [{"group": "*", "kind": "*"}],
+    }
+    project = {"apiVersion": "argoproj.io/v1alpha1", "kind": "AppProject", "metadata": {"name": "default"}}
+    api.request("POST", f"{ARGO}/appprojects", project | {"spec": everything})
+
+
+def _wait_for_port(port: int, logs: Path) -> None:
+    for _ in range(1200):
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)) == 0:
+                return
+        time.sleep(0.1)
+    raise TimeoutError((logs / "argocd-repo-server.log").read_text())
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
