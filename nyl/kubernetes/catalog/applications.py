@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
+from nyl.core.structs import replace
 from nyl.kubernetes.model.layout import CATALOG_FOLDER, dedicated_folder, release_folder
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import (
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 _API_VERSION = "argoproj.io/v1alpha1"
 ANNOTATION = "argocd.argoproj.io/sync-options"
 """Sets sync options on an individual resource."""
+COMPARE_OPTIONS = "argocd.argoproj.io/compare-options"
 DEFAULT_SYNC_OPTIONS = ("ApplyOutOfSyncOnly=true", "ServerSideApply=true")
 """Default options of every generated Application."""
 _FINALIZER = "resources-finalizer.argocd.argoproj.io"
@@ -100,9 +102,8 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     if name is None:
         return None
     prune_policy = ResourcePolicy(settings.get("selfPrunePolicy", ResourcePolicy.CONFIRM))
-    deletion = ApplicationDeletionPolicy(
-        settings.get("applicationDeletionPolicy", ApplicationDeletionPolicy.FOREGROUND)
-    )
+    # The catalog contains itself, so a finalizer would wait for itself after deleting every workload.
+    deletion = ApplicationDeletionPolicy(settings.get("applicationDeletionPolicy", ApplicationDeletionPolicy.ORPHAN))
     metadata = {
         "name": checked_name(name, f"the catalog Application of DeploymentTarget {target.name}", target.location),
         "namespace": argocd.namespace,
@@ -178,11 +179,27 @@ def policy_options(**policies: ResourcePolicy) -> list[str]:
     return [f"{name}={_POLICIES[policy]}" for name, policy in policies.items() if policy in _POLICIES]
 
 
-def with_options(annotations: Mapping[str, str], options: Iterable[str]) -> dict[str, str]:
-    """Add sync options to a resource's annotations. Existing options take precedence."""
-    existing = [option.strip() for option in annotations.get(ANNOTATION, "").split(",") if option.strip()]
-    text = ",".join(merged_options(options, existing))
-    return {**annotations, ANNOTATION: text} if text else dict(annotations)
+def with_options(annotations: Mapping[str, str], options: Iterable[str], key: str = ANNOTATION) -> dict[str, str]:
+    """Add options to one of a resource's annotations. Existing options take precedence."""
+    text = ",".join(merged_options(options, split_options(annotations.get(key, ""))))
+    return {**annotations, key: text} if text else dict(annotations)
+
+
+def split_options(annotation: object) -> list[str]:
+    """Split the value of an annotation that is a comma-separated list."""
+    return [option.strip() for option in str(annotation).split(",") if option.strip()]
+
+
+def with_matching_diff(application: Manifest) -> Manifest:
+    """Enable server-side diff for an Application that uses server-side apply.
+
+    Argo CD otherwise reports defaults inside lists, such as those of `volumeClaimTemplates`, as OutOfSync forever.
+    """
+    value = application.value
+    if "ServerSideApply=true" not in value["spec"]["syncPolicy"]["syncOptions"]:
+        return application
+    annotations = with_options(value["metadata"].get("annotations") or {}, ["ServerSideDiff=true"], COMPARE_OPTIONS)
+    return replace(application, value={**value, "metadata": {**value["metadata"], "annotations": annotations}})
 
 
 def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
@@ -311,8 +328,14 @@ def _from_template(context: CatalogContext, group: ApplicationGroup, template: P
         spec["sourceNamespaces"] = list(template.source_namespaces)
     if not spec["sourceNamespaces"]:
         del spec["sourceNamespaces"]
-    metadata = {"name": template.name, "namespace": context.argocd.namespace, "finalizers": list(template.finalizers)}
-    return synthesized("AppProject", metadata, spec, f"ApplicationGroup {group.name}", group.location)
+    metadata = {"name": template.name, "namespace": context.argocd.namespace, "finalizers": template.finalizers}
+    return _project(metadata, spec, f"ApplicationGroup {group.name}", group.location)
+
+
+def _project(metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location) -> Manifest:
+    """Build an AppProject that outlives its Applications, which Argo CD cannot delete without it."""
+    kept = _unique((*(metadata.get("finalizers") or ()), _FINALIZER))
+    return synthesized("AppProject", {**metadata, "finalizers": kept}, spec, origin, at)
 
 
 def _unique(items: Iterable[Any]) -> list[Any]:
@@ -356,12 +379,8 @@ def _from_definition(context: CatalogContext, definition: AppProjectDefinition) 
             location=definition.location,
         )
     metadata = {**declared, "name": _defined_name(definition), "namespace": namespace}
-    return synthesized(
-        "AppProject",
-        metadata,
-        manifest.get("spec") or {},
-        f"AppProjectDefinition {definition.name}",
-        definition.location,
+    return _project(
+        metadata, manifest.get("spec") or {}, f"AppProjectDefinition {definition.name}", definition.location
     )
 
 

@@ -7,13 +7,14 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
-from nyl.kubernetes.catalog.applications import policy_options, with_options
+from nyl.kubernetes.catalog.applications import COMPARE_OPTIONS, policy_options, with_options
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import (
     ApplicationGroup,
     NamespaceOwner,
     NamespaceOwnerKind,
     ReleaseAddress,
+    ResourcePolicy,
 )
 
 BOOTSTRAP = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
@@ -47,6 +48,9 @@ class ManagedNamespace(Struct, frozen=True):
         metadata: dict[str, Any] = {"name": self.name}
         policy = self.group.namespace
         annotations = with_options({}, policy_options(Prune=policy.prune, Delete=policy.delete))
+        if policy.prune is ResourcePolicy.RETAIN:
+            # A Namespace that is kept after its removal would otherwise leave its Application OutOfSync.
+            annotations[COMPARE_OPTIONS] = "IgnoreExtraneous"
         if annotations:
             metadata["annotations"] = annotations
         origin = f"Release {self.owner}" if self.owner else f"ApplicationGroup {self.group.name}"

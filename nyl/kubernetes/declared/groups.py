@@ -294,8 +294,8 @@ def _namespace_policy(value: Mapping[str, Any]) -> NamespacePolicy:
     defaults = NamespacePolicy()
     return NamespacePolicy(
         value.get("create", defaults.create),
-        ResourcePolicy(value.get("prunePolicy", defaults.prune)),
-        ResourcePolicy(value.get("deletePolicy", defaults.delete)),
+        ResourcePolicy(value.get("prunePolicy", value.get("policy", defaults.prune))),
+        ResourcePolicy(value.get("deletePolicy", value.get("policy", defaults.delete))),
     )
 
 

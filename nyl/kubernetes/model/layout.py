@@ -25,6 +25,8 @@ CATALOG_FOLDER = "_nyl/catalog"
 """The directory that the catalog Application syncs."""
 NAMESPACES_FOLDER = "_nyl/namespaces"
 """The directory of Namespaces with a `Dedicated` owner."""
+PLACEHOLDER = ".gitkeep"
+"""The only file of a Release without objects. Argo CD cannot sync an Application whose directory is missing."""
 
 
 class RenderedRelease(Struct, frozen=True):

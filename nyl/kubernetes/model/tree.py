@@ -29,7 +29,7 @@ class FileFacts(Struct, frozen=True):
     sha1_blob: str
     """The blob ID in a SHA-1 Git repository."""
     identity: ObjectIdentity | None = None
-    """None for a state file."""
+    """None for a state file or a placeholder."""
     origin: str = ""
     """The source `file:line`, for errors."""
 

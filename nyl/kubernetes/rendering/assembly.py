@@ -30,6 +30,7 @@ from nyl.kubernetes.catalog.applications import (
     catalog_application,
     namespace_application,
     unique_objects,
+    with_matching_diff,
 )
 from nyl.kubernetes.catalog.namespaces import ManagedNamespace, NamespaceUser, authored_namespaces, managed_namespaces
 from nyl.kubernetes.catalog.overrides import customized, permission_warnings
@@ -37,6 +38,7 @@ from nyl.kubernetes.declared.group_releases import GroupRelease, source_files
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import check_path
 from nyl.kubernetes.model.layout import (
+    PLACEHOLDER,
     RenderedRelease,
     catalog_path,
     content_facts,
@@ -81,6 +83,8 @@ class TreeAssembly(Struct, frozen=True):
         others = _serialize_objects(self.plan.session.known, generated)
         for state_file in self.inputs.state_files:
             others[state_file.path] = content_facts(state_file.content), state_file.content
+        for folder in self._empty_folders(generated):
+            others[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
         check_folders(self.plan, problems)
         check_includes(self.plan, self.releases, problems)
         files = [*self._release_files(), *((path, facts) for path, (facts, _) in others.items())]
@@ -115,6 +119,12 @@ class TreeAssembly(Struct, frozen=True):
             folder = self.plan.folders[address]
             for path, facts in release.files.items():
                 yield f"{folder}/{path}", facts
+
+    def _empty_folders(self, generated: Collection[str]) -> Iterator[str]:
+        for address, release in self.releases.items():
+            folder = self.plan.folders[address]
+            if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
+                yield folder
 
     def _default_namespaces(self) -> Iterator[tuple[str, str]]:
         """Yield the path of each object of unknown scope, and the namespace that Argo CD gives it if it has none."""
@@ -436,7 +446,7 @@ def _application(
 ) -> Manifest:
     group, document = release.group, release.document
     manifest = application(context, group, document, names.of(group, document), release.destination or "")
-    return customized(manifest, override, group, document.location)
+    return with_matching_diff(customized(manifest, override, group, document.location))
 
 
 def _overlap_error(plan: TargetPlan, first: ReleaseAddress, second: ReleaseAddress) -> NylError:

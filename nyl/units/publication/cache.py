@@ -66,7 +66,7 @@ class CompletionCache(Struct, frozen=True, dict=True):
 
     @property
     def _table(self) -> CacheTable[_Entry]:
-        return CacheTable(self.source.cache, "publications", f"{__version__}/5", _Entry)
+        return CacheTable(self.source.cache, "publications", f"{__version__}/6", _Entry)
 
     @cached_property
     def _key(self) -> str:

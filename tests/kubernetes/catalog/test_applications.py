@@ -127,7 +127,6 @@ def test_the_parent_syncs_the_catalog_automatically_and_confirms_its_own_removal
             "name": "staging-catalog",
             "namespace": "argocd",
             "annotations": {"argocd.argoproj.io/sync-options": "Prune=confirm"},
-            "finalizers": [_FINALIZER],
         },
         "spec": {
             "project": "default",
@@ -151,13 +150,13 @@ def test_a_target_may_have_no_parent() -> None:
 
 def test_target_settings_override_those_of_its_instance() -> None:
     defaults = argocd(
-        project="ops", labels={"a": "1", "b": "1"}, applicationDeletionPolicy="Orphan", selfPrunePolicy="Retain"
+        project="ops", labels={"a": "1", "b": "1"}, applicationDeletionPolicy="Foreground", selfPrunePolicy="Retain"
     )
     found = _catalog(argocd=defaults, target=target(name="prod", labels={"b": "2"}, syncPolicy={})).value
     assert found["metadata"]["name"] == "prod-catalog"
     assert found["metadata"]["labels"] == {"a": "1", "b": "2"}
     assert found["metadata"]["annotations"] == {"argocd.argoproj.io/sync-options": "Prune=false"}
-    assert "finalizers" not in found["metadata"]
+    assert found["metadata"]["finalizers"] == [_FINALIZER]
     assert found["spec"]["project"] == "ops"
     assert found["spec"]["syncPolicy"] == {"syncOptions": _OPTIONS}
 
@@ -226,7 +225,7 @@ def test_a_template_produces_a_least_privilege_project() -> None:
     assert found.value == {
         "apiVersion": "argoproj.io/v1alpha1",
         "kind": "AppProject",
-        "metadata": {"name": "tenants", "namespace": "argocd"},
+        "metadata": {"name": "tenants", "namespace": "argocd", "finalizers": [_FINALIZER]},
         "spec": {
             "sourceRepos": ["https://git.example.com/deploy"],
             "sourceNamespaces": ["argocd"],
@@ -265,7 +264,8 @@ def test_a_definition_is_rendered_into_the_namespace_of_argo_cd() -> None:
     projects = _definition(metadata={"labels": {"a": "b"}}, spec={"sourceRepos": ["*"]})
     found = app_project(context(projects=projects), group(project_ref="ops"))
     assert found is not None
-    assert found.value["metadata"] == {"labels": {"a": "b"}, "name": "ops", "namespace": "argocd"}
+    expected = {"labels": {"a": "b"}, "name": "ops", "namespace": "argocd", "finalizers": [_FINALIZER]}
+    assert found.value["metadata"] == expected
     assert found.value["spec"] == {"sourceRepos": ["*"]}
     assert found.provenance == ("synthesized AppProject of AppProjectDefinition ops",)
 

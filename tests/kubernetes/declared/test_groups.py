@@ -65,7 +65,7 @@ def test_every_field_of_a_group_is_read(tmp_path: Path) -> None:
         "  outputPath: teams/platform/\n  labels: {a: b}\n  annotations: {c: d}\n"
         "  source: {path: /services, include: ['*.yaml'], exclude: [x.yaml], recursive: false}\n"
         "  syncPolicy: {automated: {prune: true}}\n  applicationDeletionPolicy: Orphan\n"
-        "  namespace: {create: false, prunePolicy: Automatic, deletePolicy: Retain}\n"
+        "  namespace: {create: false, prunePolicy: Automatic, policy: Retain}\n"
         "  sharedNamespaces:\n    monitoring: {owner: {kind: Release, applicationGroup: a, release: b}}\n"
         "    dedicated: {owner: {kind: Dedicated, applicationGroup: a}}\n    kube-system: {owner: {kind: External}}\n"
         "  releaseCustomization:\n    allowedPaths: [spec.**]\n    deniedPaths: [spec.info.**]\n"

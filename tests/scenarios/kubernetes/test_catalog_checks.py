@@ -44,7 +44,7 @@ def test_a_project_template_sets_finalizers_and_source_namespaces(world: TreeWor
     world.write("group.yaml", GROUP.replace("{}", template))
     assert not render_warnings(world, "NYL-ARGOCD-REJECTS")
     project = yaml.safe_load(next(world.out.rglob("appproject*/argocd/platform.yaml")).read_text())
-    assert project["metadata"]["finalizers"] == ["example.com/keep"]
+    assert project["metadata"]["finalizers"] == ["example.com/keep", "resources-finalizer.argocd.argoproj.io"]
     assert "sourceNamespaces" not in project["spec"]
 
 

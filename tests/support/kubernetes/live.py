@@ -35,7 +35,7 @@ class ArgoCD:
         return self.api.get(f"{GROUPS.get(resource, '/api/v1')}/namespaces/{namespace}/{resource}/{name}")
 
     def uids(self, *namespaces: str) -> dict[str, str]:
-        """Return the UIDs of namespaces and their workloads. Argo CD recreates deleted objects and then looks healthy."""
+        """Return the UIDs of namespaces and their workloads, which show whether Argo CD recreated one."""
         return {path: item["metadata"]["uid"] for namespace in namespaces for path, item in self._objects(namespace)}
 
     def annotate(self, name: str, key: str, value: str) -> None:

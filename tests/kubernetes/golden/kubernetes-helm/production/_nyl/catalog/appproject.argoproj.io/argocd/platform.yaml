@@ -4,6 +4,8 @@ kind: AppProject
 metadata:
   name: platform
   namespace: argocd
+  finalizers:
+  - resources-finalizer.argocd.argoproj.io
 spec:
   sourceRepos:
   - https://git.example.com/platform/deploy.git

@@ -9,6 +9,7 @@ metadata:
   - resources-finalizer.argocd.argoproj.io
   annotations:
     example.com/owner: jobs
+    argocd.argoproj.io/compare-options: ServerSideDiff=true
 spec:
   project: default
   source:
