@@ -34,10 +34,11 @@ from nyl.kubernetes.inputs.sources import RESERVED, UNKNOWN, CarryFiles, carry_p
 from nyl.kubernetes.model.differences import FileChangeKind, FileDifference, file_difference
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication
 from nyl.kubernetes.model.tree import RenderedTree
-from nyl.kubernetes.publication.applications import move_warnings, published_move_warnings
+from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.branch import CommitAuthor
 from nyl.kubernetes.publication.folder import OutputTree
-from nyl.kubernetes.publication.publish import publish, published_update
+from nyl.kubernetes.publication.publish import publish, published_update, update_warnings
+from nyl.kubernetes.publication.removals import removal_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.kubernetes.rendering.compiler import compile_target
 from nyl.kubernetes.rendering.plan import plan_target
@@ -158,13 +159,13 @@ def publish_tree(workspace: Workspace, request: PublishTreeRequest) -> Report:
         update = published_update(tree, published)
         check_published_project(workspace, trees.target, published)
         update.check(force=request.force)
-        moves = published_move_warnings(tree, published, update)
+        warnings = update_warnings(tree, published, update, trees.session.declarations)
         _check_cancelled(workspace, PUBLISH)
         if not update.is_empty:
             workspace.progress(None, f"publishing {tree.target.name} to {published.place}")
         commit = publish(tree, update, published, committer, lambda: not workspace.cancelled())
         details = {"place": update.place, "base": published.commit, "commit": commit}
-        return update_report(PUBLISH, tree, update, details, moves)
+        return update_report(PUBLISH, tree, update, details, warnings)
 
 
 def list_targets(workspace: Workspace) -> list[ListedTarget]:
@@ -350,7 +351,7 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     details |= _publication_details(trees.publication)
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
     if old and differences:
-        warnings += move_warnings(new, before.keys(), old.contents.read_many, old.target.publication.prefix)
+        warnings += removal_warnings(TreeFiles.rendered(old), TreeFiles.rendered(new))
     report = difference_report(new, differences, details, warnings, exit_hint=_exit(request, bool(differences)))
     return _with_redacted_diffs(report, request, old_contents, new_contents)
 
@@ -409,7 +410,8 @@ def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report
         "indexChanged": update.writes_index,
     }
     exit_hint = _exit(request, not update.is_empty)
-    warnings = [*as_warnings(_refusals(trees, update)), *published_move_warnings(tree, published, update)]
+    warnings = as_warnings(_refusals(trees, update))
+    warnings += update_warnings(tree, published, update, trees.session.declarations)
     report = difference_report(tree, _differences(old, new), details, warnings, exit_hint=exit_hint)
     return _with_redacted_diffs(report, request, old, new)
 

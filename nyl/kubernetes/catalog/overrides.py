@@ -117,7 +117,7 @@ def permission_warnings(
             continue
         project, origin = projects[spec["project"]]
         objects = () if project is _DEFAULT_PROJECT else objects_in(spec["source"]["path"])
-        if denied := dict(_denied(project, manifest, argocd_namespace, list(objects))):
+        if denied := dict(violations(project, manifest, argocd_namespace, list(objects))):
             fields = ", ".join(f"`{field}`" for field in dict.fromkeys(denied.values()))
             yield Diagnostic(
                 Code.ARGOCD_REJECTS,
@@ -237,7 +237,7 @@ def _matches_segment(pattern: re.Pattern[str] | None, segment: str) -> bool:
     return pattern is not None and pattern.fullmatch(segment) is not None
 
 
-def _denied(
+def violations(
     project: _Data, application: Manifest, argocd_namespace: str, objects: Collection[ObjectIdentity]
 ) -> Iterator[tuple[str, str]]:
     """Yield each violation with the project field that causes it."""

@@ -69,6 +69,13 @@ class Index:
     owner: IndexOwner | None = None
     project: ProjectIdentity | None = field(default=None, compare=False)
     """None without a repository URL and in older indexes. Not compared: recording it needs no publication."""
+    kept: Mapping[str, str] = field(default_factory=dict)
+    """Like `files`, for the directories of removed Applications with delete hooks. Anyone may delete these files."""
+
+    @property
+    def paths(self) -> set[str]:
+        """The owned and the kept files."""
+        return self.files.keys() | self.kept.keys()
 
 
 def encode(index: Index) -> bytes:
@@ -88,6 +95,8 @@ def encode(index: Index) -> bytes:
         "files": dict(index.files),
         "inputs": dict(index.inputs),
     }
+    if index.kept:
+        data["kept"] = dict(index.kept)
     # A local path would make the index differ between machines. `inputs` and the commit then identify the project.
     if index.project is not None and "://" in (index.project.repository or ""):
         data["project"] = {"path": index.project.path, "repository": index.project.repository}
@@ -126,6 +135,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
         commit=source.commit("commit"),
         owner=_owner(owner) if owner is not None else None,
         project=ProjectIdentity(project.text("path"), project.optional_text("repository")) if project else None,
+        kept=fields.digests("kept", _is_file) if "kept" in fields.raw else {},
     )
 
 

@@ -133,6 +133,11 @@ class Manifest(Struct, frozen=True):
             group if version else "", str(self.value["kind"]), metadata.get("namespace") or "", name, is_generated
         )
 
+    @property
+    def is_hook(self) -> bool:
+        """Whether the object is a Helm or Argo CD hook."""
+        return bool(self.annotation("argocd.argoproj.io/hook") or self.annotation("helm.sh/hook"))
+
     def annotation(self, name: str) -> str:
         """Return an annotation's value, or '' if it is not set."""
         annotations = (self.value.get("metadata") or {}).get("annotations")

@@ -1,28 +1,27 @@
-"""Read a tree's Applications from its catalog, and warn about objects that move from one Application to another.
+"""Read a tree's Applications and their objects as Argo CD sees them, and build the commands that act on them."""
 
-Argo CD may delete such an object together with its old Application.
-"""
-
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import cached_property
 from typing import Any
 
 from msgspec import Struct
 
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
-from nyl.core.text import counted, enumerated
+from nyl.core.diagnostics import Location, NylError
 from nyl.git.config import comparable_url
-from nyl.kubernetes.catalog.applications import ANNOTATION
+from nyl.kubernetes.catalog.applications import ANNOTATION, split_options
 from nyl.kubernetes.model.layout import CATALOG_FOLDER
-from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
+from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.model.yaml_reading import read_manifests
 from nyl.kubernetes.publication.branch import PublishedFolder
-from nyl.kubernetes.publication.tree_update import TreeUpdate
 
 APPLICATIONS_DIRECTORY = f"{CATALOG_FOLDER}/application.argoproj.io/"
-_Read = Callable[[Collection[str]], Mapping[str, bytes]]
+_PROJECTS_DIRECTORY = f"{CATALOG_FOLDER}/appproject.argoproj.io/"
+BOOTSTRAP_COMMAND = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f"
+"""Argo CD cannot remove a field that another field manager also owns."""
+ReadFiles = Callable[[Collection[str]], Mapping[str, bytes]]
+_DELETE_HOOKS = {"argocd.argoproj.io/hook": {"PreDelete", "PostDelete"}, "helm.sh/hook": {"pre-delete", "post-delete"}}
 
 
 class ApplicationSource(Struct, frozen=True):
@@ -48,40 +47,133 @@ class TreeApplication(Struct, frozen=True):
     """The synced directory, relative to the prefix."""
     cascades: bool
     """Whether deleting the Application deletes its objects."""
+    project: str = ""
+    cluster: str = ""
+    """The destination's name or server."""
+    automated: frozenset[str] | None = None
+    """The enabled settings of automated sync, such as `prune`. None if the Application is synced manually."""
+    options: tuple[str, ...] = ()
+    """The sync options, which are the defaults for those of its objects."""
 
     @property
     def is_catalog(self) -> bool:
         """Whether this is the catalog Application, which manages the others."""
         return self.directory == CATALOG_FOLDER
 
+    def option(self, manifest: Manifest, name: str) -> str:
+        """Return the value of a sync option for one of the Application's objects, or ''."""
+        options = (option.partition("=") for option in (*split_options(manifest.annotation(ANNOTATION)), *self.options))
+        return next((value for key, _, value in options if key == name), "")
+
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
 
 
-_Owners = Mapping[str, tuple[TreeApplication, str]]
-"""Maps each file to its Application and its path in that Application's directory, which identifies the object."""
+class TreeFiles(Struct, frozen=True, dict=True):
+    """A rendered or published tree, read on demand. Invalid files are skipped, and reported as NYL-TREE-EDITED."""
+
+    paths: Collection[str]
+    read: ReadFiles
+    prefix: str
+
+    @classmethod
+    def rendered(cls, tree: RenderedTree) -> "TreeFiles":
+        """Return the files of a rendered tree."""
+        return cls(tree.files.keys(), tree.contents.read_many, tree.target.publication.prefix)
+
+    @classmethod
+    def published(cls, published: PublishedFolder) -> "TreeFiles":
+        """Return the files that a published tree's index lists. Raises NYL-TREE-INDEX."""
+        return cls(published.index.files.keys() if published.index else (), published.read_many, published.place.prefix)
+
+    @cached_property
+    def applications(self) -> Mapping[str, TreeApplication]:
+        """The Applications by file."""
+        manifests = self.manifests(path for path in self.paths if path.startswith(APPLICATIONS_DIRECTORY))
+        return {file: _application(manifest.value, file, self.prefix) for file, manifest in manifests.items()}
+
+    @cached_property
+    def contents(self) -> Mapping[TreeApplication, Mapping[str, str]]:
+        """The files of each Application, by their path in its directory. That path identifies the object."""
+        contents: dict[TreeApplication, dict[str, str]] = {each: {} for each in self.applications.values()}
+        for path in sorted(self.paths):
+            if application := self.owner(path):
+                contents[application][path.removeprefix(f"{application.directory}/")] = path
+        return contents
+
+    @cached_property
+    def projects(self) -> Mapping[str, Manifest]:
+        """The AppProjects by name."""
+        manifests = self.manifests(path for path in self.paths if path.startswith(_PROJECTS_DIRECTORY))
+        return {manifest.identity.name: manifest for manifest in manifests.values()}
+
+    @property
+    def confirming(self) -> tuple[str, ...]:
+        """The Applications, except the catalog, that Argo CD deletes only after a confirmation."""
+        children = (application for application in self.applications.values() if not application.is_catalog)
+        return tuple(sorted(str(child) for child in children if self.needing_confirmation(child)))
+
+    def owner(self, path: str) -> TreeApplication | None:
+        """Return the Application that syncs a path, whether or not the file exists."""
+        while path := path.rpartition("/")[0]:
+            if path in self._by_directory:
+                return self._by_directory[path]
+        return None
+
+    def manifests(self, paths: Iterable[str], containing: tuple[bytes, ...] = (b"",)) -> dict[str, Manifest]:
+        """Parse files. Large trees are searched quickly by naming words, one of which a file must contain."""
+        manifests: dict[str, Manifest] = {}
+        for path, content in self.read(list(paths)).items():
+            if any(word in content for word in containing):
+                with suppress(NylError):
+                    for found in read_manifests(content.decode(errors="replace"), path):
+                        manifests[path] = Manifest(found.value, (), Location(path))
+        return manifests
+
+    def delete_hooks(self, application: TreeApplication) -> list[Manifest]:
+        """Return the hooks that Argo CD reads from the branch while it deletes an Application."""
+        manifests = self.manifests(self.contents[application].values(), (b"-delete", b"Delete"))
+        return [manifest for manifest in manifests.values() if _is_delete_hook(manifest)]
+
+    def needing_confirmation(self, application: TreeApplication) -> list[Manifest]:
+        """Return the objects for which Argo CD deletes nothing in an Application until a person confirms."""
+        if not application.cascades:
+            return []
+        word = b"" if any(option.endswith("=confirm") for option in application.options) else b"=confirm"
+        return [
+            manifest
+            for manifest in self.manifests(self.contents[application].values(), (word,)).values()
+            if "confirm" in (application.option(manifest, "Prune"), application.option(manifest, "Delete"))
+            and is_deleted_with(application, manifest)
+        ]
+
+    @cached_property
+    def _by_directory(self) -> Mapping[str, TreeApplication]:
+        return {application.directory: application for application in self.applications.values()}
+
+
+def is_deleted_with(application: TreeApplication, manifest: Manifest) -> bool:
+    """Check whether Argo CD deletes an object together with its Application."""
+    is_kept = (
+        application.option(manifest, "Delete") == "false" or manifest.annotation("helm.sh/resource-policy") == "keep"
+    )
+    return application.cascades and not is_kept and manifest.value["kind"] != "CustomResourceDefinition"
 
 
 def application_source(application: Mapping[str, Any]) -> ApplicationSource:
     """Return an Application's source. Missing fields are empty."""
-    spec = application.get("spec")
-    source = spec.get("source") if isinstance(spec, Mapping) else None
-    fields = source if isinstance(source, Mapping) else {}
+    fields = _mapping(application, "spec", "source")
     url, revision, path = (str(fields.get(name) or "") for name in ("repoURL", "targetRevision", "path"))
     return ApplicationSource(comparable_url(url), revision.removeprefix("refs/heads/"), path.strip("/"))
 
 
 def parse_applications(files: Mapping[str, bytes], prefix: str) -> list[TreeApplication]:
     """Parse Application files of the tree under `prefix`. Raises YAML errors."""
-    applications = []
-    for file, content in files.items():
-        for manifest in read_manifests(content.decode(errors="replace"), file):
-            metadata, source = manifest.value.get("metadata") or {}, application_source(manifest.value)
-            namespace, name = str(metadata.get("namespace")), str(metadata.get("name"))
-            directory = source.path.removeprefix(f"{prefix}/")
-            cascades = "resources-finalizer.argocd.argoproj.io" in str(metadata.get("finalizers"))
-            applications.append(TreeApplication(namespace, name, file, source, directory, cascades))
-    return applications
+    return [
+        _application(manifest.value, file, prefix)
+        for file, content in files.items()
+        for manifest in read_manifests(content.decode(errors="replace"), file)
+    ]
 
 
 def published_applications(published: PublishedFolder) -> list[TreeApplication]:
@@ -91,84 +183,49 @@ def published_applications(published: PublishedFolder) -> list[TreeApplication]:
     return parse_applications(published.read_many(paths), published.place.prefix)
 
 
-def published_move_warnings(tree: RenderedTree, published: PublishedFolder, update: TreeUpdate) -> list[Diagnostic]:
-    """Return NYL-OBJECT-MOVED warnings for an update of the published tree."""
-    changes = update.changes
-    may_move = changes.removed or any(path.startswith(APPLICATIONS_DIRECTORY) for path in changes.changed)
-    if published.index is None or not may_move:
-        return []
-    return move_warnings(tree, published.index.files.keys(), published.read_many, published.place.prefix)
+def confirming_command(namespace: str, name: str) -> str:
+    """Return the command that lets Argo CD prune or delete an Application's objects that need confirmation."""
+    approval = 'argocd.argoproj.io/deletion-approved="$(date -u +%Y-%m-%dT%H:%M:%SZ)"'
+    return f"kubectl -n {namespace} annotate application {name} --overwrite {approval}"
 
 
-def move_warnings(tree: RenderedTree, old_files: Collection[str], read_old: _Read, old_prefix: str) -> list[Diagnostic]:
-    """Return one NYL-OBJECT-MOVED warning for each pair of Applications between which unprotected objects move."""
-    before = _owners(old_files, read_old, old_prefix)
-    after = _owners(tree.files.keys(), tree.contents.read_many, tree.target.publication.prefix)
-    remaining = {str(application) for application, _ in after.values()}
-    moves = list(_moves(before, after))
-    contents = read_old([old_path for old_path, _ in moves])
-    at_risk: dict[tuple[TreeApplication, TreeApplication], list[ObjectIdentity]] = {}
-    for old_path, new_path in moves:
-        old, new, identity = before[old_path][0], after[new_path][0], tree.files[new_path].identity
-        options = _sync_options(old_path, contents.get(old_path, b""))
-        is_safe = "Prune=false" in options if str(old) in remaining else "Delete=false" in options or not old.cascades
-        if identity and not identity.is_generated and not is_safe:
-            at_risk.setdefault((old, new), []).append(identity)
-    return [_warning(old, new, objects, remains=str(old) in remaining) for (old, new), objects in at_risk.items()]
+def orphaning_command(application: TreeApplication) -> str:
+    """Return the command that deletes an Application but none of its objects.
+
+    It also stops automated sync, with which a catalog would restore its own finalizer before the deletion.
+    """
+    patch = '{"metadata": {"finalizers": null}, "spec": {"syncPolicy": null}}'
+    kubectl, name = f"kubectl -n {application.namespace}", f"application {application.name}"
+    return f"{kubectl} patch {name} --type merge -p '{patch}' && {kubectl} delete {name} --ignore-not-found"
 
 
-def _owners(files: Collection[str], read: _Read, prefix: str) -> _Owners:
-    by_directory: dict[str, TreeApplication] = {}
-    for file, content in read([path for path in files if path.startswith(APPLICATIONS_DIRECTORY)]).items():
-        with suppress(NylError):  # A manual edit is reported as NYL-TREE-EDITED.
-            by_directory |= {parsed.directory: parsed for parsed in parse_applications({file: content}, prefix)}
-    owners = {}
-    for path in sorted(files):
-        directory = path
-        while directory := directory.rpartition("/")[0]:
-            if directory in by_directory:
-                owners[path] = by_directory[directory], path.removeprefix(f"{directory}/")
-                break
-    return owners
-
-
-def _moves(before: _Owners, after: _Owners) -> Iterator[tuple[str, str]]:
-    """Yield the old and new path of each object that leaves one Application and joins another."""
-    old, new = (
-        {(str(application), name): path for path, (application, name) in owners.items()} for owners in (before, after)
+def _application(value: Mapping[str, Any], file: str, prefix: str) -> TreeApplication:
+    metadata, source, policy = (
+        _mapping(value, "metadata"),
+        application_source(value),
+        _mapping(value, "spec", "syncPolicy"),
     )
-    added = {name: path for (application, name), path in new.items() if (application, name) not in old}
-    for (application, name), path in old.items():
-        if (application, name) not in new and name in added:
-            yield path, added[name]
-
-
-def _sync_options(path: str, content: bytes) -> set[str]:
-    try:
-        manifests = read_manifests(content.decode(errors="replace"), path)
-    except NylError:
-        return set()
-    annotations = (Manifest(manifest.value, (), Location(path)).annotation(ANNOTATION) for manifest in manifests)
-    return {option.strip() for annotation in annotations for option in annotation.split(",")}
-
-
-def _warning(old: TreeApplication, new: TreeApplication, objects: list[ObjectIdentity], *, remains: bool) -> Diagnostic:
-    if remains:
-        risk = f"syncs {old.name} with pruning"
-        protection = f"the annotation `{ANNOTATION}: Prune=false` on these objects"
-        if any(identity.kind == "Namespace" for identity in objects):
-            protection += " (for a generated Namespace, the group's `spec.namespace.prunePolicy: Retain`)"
-    else:
-        risk = f"deletes {old.name}"
-        resource = "the target's `spec.catalogApplication`" if old.is_catalog else f"the ApplicationGroup of {old.name}"
-        protection = f"`applicationDeletionPolicy: Orphan` in {resource}"
-    # Long lists are truncated, so the objects that contain data come first.
-    objects = sorted(objects, key=lambda identity: not identity.kind.startswith(("Persistent", "Stateful", "Namesp")))
-    return Diagnostic(
-        Code.OBJECT_MOVED,
-        f"Application {new} takes over {counted(len(objects), 'object')} from Application {old}: "
-        f"{enumerated(objects)}. Argo CD may delete them and their data when it {risk}.",
-        f"keep the objects in {old.name}, or move them in two steps: publish only {protection}, wait until Argo CD "
-        "has synced that change, then publish the move",
-        Severity.WARNING,
+    destination, automated = _mapping(value, "spec", "destination"), _mapping(policy, "automated")
+    is_automated = policy.get("automated") is not None and automated.get("enabled") is not False
+    return TreeApplication(
+        namespace=str(metadata.get("namespace")),
+        name=str(metadata.get("name")),
+        file=file,
+        source=source,
+        directory=source.path.removeprefix(f"{prefix}/"),
+        cascades="resources-finalizer.argocd.argoproj.io" in str(metadata.get("finalizers")),
+        project=str(_mapping(value, "spec").get("project")),
+        cluster=str(destination.get("server") or destination.get("name")),
+        automated=frozenset(name for name, is_set in automated.items() if is_set) if is_automated else None,
+        options=tuple(map(str, policy.get("syncOptions") or ())),
     )
+
+
+def _mapping(value: Any, *keys: str) -> Mapping[str, Any]:
+    for key in keys:
+        value = value.get(key) if isinstance(value, Mapping) else None
+    return value if isinstance(value, Mapping) else {}
+
+
+def _is_delete_hook(manifest: Manifest) -> bool:
+    return any(events.intersection(split_options(manifest.annotation(key))) for key, events in _DELETE_HOOKS.items())

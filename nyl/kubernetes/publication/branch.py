@@ -8,6 +8,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.faults import point
+from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.config import Identity
@@ -123,6 +124,13 @@ class PublishedFolder:
             fetch_commit(refs.repository, refs, commit)
         resolved = self._reader.resolve(commit)
         return None if resolved is None else PublishedFolder(self.place, self._reader, resolved, is_cached=True)
+
+    def other_trees(self) -> Iterator["PublishedFolder"]:
+        """Yield the other directories of the same commit that have an index."""
+        paths = self._reader.tree(self.commit) if self.commit else ()
+        for prefix in (path.removesuffix(f"/{INDEX_PATH}") for path in paths if path.endswith(f"/{INDEX_PATH}")):
+            if prefix != self.place.prefix:
+                yield PublishedFolder(replace(self.place, prefix=prefix), self._reader, self.commit)
 
     def read_above(self, folder: str, name: str) -> bytes | None:
         """Read a file in a directory relative to the branch root, or return None if it is missing."""

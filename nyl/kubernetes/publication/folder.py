@@ -82,9 +82,10 @@ class OutputTree:
         return _ExistingTree(index, pending is not None, files)
 
     def _recover_index(self, index: Index | None, pending: Index, files: dict[str, bool]) -> Index:
-        owned = index.files if index else {}
+        owned = {path: digest for path, digest in index.files.items() if path not in pending.kept} if index else {}
         digests = self._folder.digests(owned.keys() | pending.files.keys(), files)
-        return replace(index or pending, files=recover_owned_files(owned, pending.files, digests))
+        kept = {**(index.kept if index else {}), **pending.kept}
+        return replace(index or pending, files=recover_owned_files(owned, pending.files, digests), kept=kept)
 
     def _decode(self, data: bytes | None, path: str) -> Index | None:
         return None if data is None else decode(data, str(self._folder.path / path))
@@ -93,10 +94,10 @@ class OutputTree:
         for path in existing.files:
             if path.endswith(f"/{INDEX_PATH}"):
                 self._reject_nested(path, tree)
-        owned = existing.index.files if existing.index else {}
-        digests = self._folder.digests(tree.files.keys() | owned.keys(), existing.files)
+        indexed = existing.index.paths if existing.index else set()
+        digests = self._folder.digests(tree.files.keys() | indexed, existing.files)
         owner, present = existing.index.owner if existing.index else None, ExistingFiles(existing.files, digests)
-        update = tree_update(tree, existing.index, present, str(self._folder.path), owner)
+        update = tree_update(tree, existing.index, present, str(self._folder.path), owner, self._folder.read_many)
         if existing.index is not None:
             self._check_index(existing.index)
         return replace(update, writes_index=True) if existing.pending else update
@@ -170,6 +171,10 @@ class OutputFolder:
                 return target.read_bytes() if stat.S_ISREG(target.lstat().st_mode) else None
             except (FileNotFoundError, NotADirectoryError):
                 return None
+
+    def read_many(self, paths: Iterable[str]) -> dict[str, bytes]:
+        """Read the regular files among `paths`."""
+        return {path: content for path in paths if (content := self.read(path)) is not None}
 
     def digests(self, paths: Iterable[str], files: dict[str, bool]) -> dict[str, str]:
         """Return the digests of the paths that appear in `files`, the result of `files()`."""

@@ -4,20 +4,22 @@ A publication is one commit. A removal deletes the child Applications first, the
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec import Struct
 
 import nyl
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.git.updates import always
+from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.index import Index, IndexOwner, decode, encode
-from nyl.kubernetes.model.layout import INDEX_PATH
+from nyl.kubernetes.model.layout import CATALOG_FOLDER, INDEX_PATH, PLACEHOLDER
 from nyl.kubernetes.model.tree import EditKind, ExistingFiles, ManualEdit, RenderedTree, edits_of
-from nyl.kubernetes.publication.applications import published_applications
+from nyl.kubernetes.publication.applications import TreeFiles, published_applications
 from nyl.kubernetes.publication.branch import (
     BranchPlace,
     CommitAuthor,
@@ -26,6 +28,7 @@ from nyl.kubernetes.publication.branch import (
     push_tree_changes,
     with_trailers,
 )
+from nyl.kubernetes.publication.removals import overlap_warning, removal_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate, foreign_tree, tree_update
 
 _RESERVED = (".git", ".github")
@@ -63,11 +66,27 @@ def published_update(tree: RenderedTree, published: PublishedFolder, owner: Inde
         if other != tree.target.name:
             raise foreign_tree(f"{folder or 'The root'} on {published.place}", other, tree.target)
     index = published.index
-    owned = index.files if index else {}
-    digests = published.digests(tree.files.keys() | owned.keys(), tree.files)
+    digests = published.digests(tree.files.keys() | (index.paths if index else ()), tree.files)
     present = ExistingFiles([path for path in published.entries if path != INDEX_PATH], digests)
     place = f"{published.place.prefix or 'the root'} on {published.place}"
-    return tree_update(tree, index, present, place, owner)
+    return tree_update(tree, index, present, place, owner, published.read_many)
+
+
+def update_warnings(
+    tree: RenderedTree, published: PublishedFolder, update: TreeUpdate, declarations: Declarations
+) -> list[Diagnostic]:
+    """Return the warnings about what Argo CD will do with an update."""
+    changes, new = update.changes, TreeFiles.rendered(tree)
+    if changes.is_empty:
+        return []
+    is_central = bool(declarations.argocd_instances)
+    others = _abandoned_trees(tree, published, declarations)
+    warnings = list(filter(None, (overlap_warning(other, new, is_central=is_central) for other in others)))
+    if changes.removed or any(
+        path.startswith(CATALOG_FOLDER) or path.endswith(PLACEHOLDER) for path in changes.written
+    ):
+        warnings += removal_warnings(TreeFiles.published(published), new)
+    return warnings
 
 
 def publish(
@@ -107,8 +126,8 @@ def withdrawal_of_applications(index: Index, children: Collection[ChildApplicati
 
 def withdrawal_of_tree(index: Index, digests: Mapping[str, str]) -> Withdrawal:
     """Plan the removal of a tree, except modified files. `digests` covers the indexed files that exist."""
-    kept = {edit.path for edit in changed_files(index, digests)}
-    return Withdrawal(tuple(sorted(path for path in index.files if path in digests and path not in kept)), None)
+    indexed = {**index.kept, **index.files}
+    return Withdrawal(tuple(sorted(path for path, digest in indexed.items() if digests.get(path) == digest)), None)
 
 
 def changed_files(index: Index, digests: Mapping[str, str]) -> tuple[ManualEdit, ...]:
@@ -151,6 +170,18 @@ def _overlapping(published: PublishedFolder) -> Iterator[tuple[str, str]]:
     for path, data in published.read_many(nested).items():
         folder = f"{prefix}/{path}".strip("/").removesuffix(f"/{INDEX_PATH}")
         yield folder, decode(data, f"{folder}/{INDEX_PATH}").target
+
+
+def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declarations: Declarations) -> Iterator[TreeFiles]:
+    """Yield the other trees on the branch that may use the same Argo CD. `nyl validate` compares declared targets."""
+    for other in published.other_trees():
+        with suppress(NylError):  # Another tree's invalid index does not affect this one.
+            index = other.index
+            if index is None or (index.target != tree.target.name and index.target in declarations.targets):
+                continue
+            has_own_argocd = index.cluster in declarations.clusters and not declarations.argocd_instances
+            if index.cluster == tree.cluster.name or not has_own_argocd:
+                yield TreeFiles.published(other)
 
 
 def _message(withdrawal: Withdrawal, target: str) -> str:

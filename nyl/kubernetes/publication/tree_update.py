@@ -11,12 +11,15 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
+from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.kubernetes.inputs.sources import RESERVED
 from nyl.kubernetes.model.index import Index, IndexOwner, IndexPublication, same_tree
 from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import DesiredFiles, ExistingFiles, RenderedTree, TreeChanges, tree_changes
+from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
+from nyl.kubernetes.publication.removals import outliving_files
 from nyl.project.unreadable import Cause, Unreadable
 
 _LOCKED = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
@@ -34,6 +37,8 @@ class TreeUpdate(Struct, frozen=True):
     writes_index: bool
     unreadable: tuple[NylError, ...] = ()
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
+    kept: tuple[str, ...] = ()
+    """Files whose objects this update removes from the cluster, but that stay until their delete hooks have run."""
 
     @property
     def is_empty(self) -> bool:
@@ -53,18 +58,33 @@ class TreeUpdate(Struct, frozen=True):
 
 
 def tree_update(
-    tree: RenderedTree, found: Index | None, present: ExistingFiles, place: str, owner: IndexOwner | None = None
+    tree: RenderedTree,
+    found: Index | None,
+    present: ExistingFiles,
+    place: str,
+    owner: IndexOwner | None = None,
+    read: ReadFiles = lambda paths: {},
 ) -> TreeUpdate:
-    """Plan an update from the existing index `found`. Raises NYL-TREE-FOREIGN if that belongs to another target."""
+    """Plan an update from the existing index `found`, whose files `read` returns.
+
+    Raises NYL-TREE-FOREIGN if the index belongs to another target.
+    """
     target = tree.target
     if found is not None and found.target != target.name:
         raise foreign_tree(place, found.target, target)
-    owned = found.files if found else {}
-    changes = tree_changes(_desired_files(tree), owned, present)
-    index = _index(tree, changes, owner)
+    owned, new = found.files if found else {}, TreeFiles.rendered(tree)
+    outliving = outliving_files(TreeFiles(owned.keys(), read, found.publication.prefix), new) if found else set()
+    kept = {path: digest for path, digest in (found.kept if found else {}).items() if path in present.digests}
+    # An Application that syncs a kept directory again must find only its own files there.
+    reclaimed = {path: present.digests[path] for path in kept if new.owner(path)}
+    changes = tree_changes(_desired_files(tree, outliving), {**owned, **reclaimed}, present)
+    kept = {path: kept[path] for path in kept.keys() - reclaimed} | {path: owned[path] for path in outliving}
+    index = replace(_index(tree, changes, owner), kept=kept)
     is_same = found is not None and same_tree(found, index)
-    unreadable = tree.missing_sources or tuple(_unreadable_removals(tree, found, changes.removed) if found else ())
-    return TreeUpdate(place, target.name, changes, found if found and is_same else index, not is_same, unreadable)
+    leaving = (*changes.removed, *outliving)
+    unreadable = tree.missing_sources or tuple(_unreadable_removals(tree, found, leaving) if found else ())
+    result = found if found and is_same else index
+    return TreeUpdate(place, target.name, changes, result, not is_same, unreadable, tuple(sorted(outliving)))
 
 
 def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
@@ -79,10 +99,10 @@ def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
     )
 
 
-def _desired_files(tree: RenderedTree) -> DesiredFiles:
+def _desired_files(tree: RenderedTree, outliving: set[str]) -> DesiredFiles:
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
     carried = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
-    return DesiredFiles(digests, carried, tree.read_state, tree.suspended_state)
+    return DesiredFiles(digests, carried, tree.read_state | outliving, tree.suspended_state)
 
 
 def _index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -> Index:

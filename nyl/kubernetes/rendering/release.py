@@ -72,8 +72,7 @@ class Placement:
     def placed(self, manifest: Manifest) -> Manifest:
         """Return the object with its namespace set. Raises NYL-OBJECT-NAME, NYL-NAMESPACE-SCOPE."""
         metadata = manifest.value.get("metadata") or {}
-        is_hook = manifest.annotation("argocd.argoproj.io/hook") or manifest.annotation("helm.sh/hook")
-        if not metadata.get("name") and not (is_hook and metadata.get("generateName")):
+        if not metadata.get("name") and not (manifest.is_hook and metadata.get("generateName")):
             raise _unnamed(manifest, "generateName" in metadata)
         namespace = metadata.get("namespace")
         scope = self._scope(kind_of(manifest.value))

@@ -3,7 +3,7 @@
 If the branch moves during a publication, every step that depends on it is repeated on the new head.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from msgspec import Struct
@@ -21,9 +21,8 @@ from nyl.kubernetes.inputs.sources import publication_bindings
 from nyl.kubernetes.model.index import IndexOwner
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import RenderedTree, edits_of
-from nyl.kubernetes.publication.applications import published_move_warnings
 from nyl.kubernetes.publication.branch import PublishedFolder
-from nyl.kubernetes.publication.publish import publish, published_update
+from nyl.kubernetes.publication.publish import publish, published_update, update_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
@@ -77,7 +76,7 @@ def planned_change(environment: str, tree: RenderedTree, update: TreeUpdate) -> 
     facts = {
         **destination_facts(environment, tree.target),
         "written": {path: tree.files[path].sha256 for path in changes.written},
-        "removed": list(changes.removed),
+        "removed": [*changes.removed, *update.kept],
     }
     return Planned("" if update.is_empty else "\n".join([*_plan_lines(tree, update), ""]), digest(facts))
 
@@ -99,6 +98,16 @@ def list_changes(sign: str, paths: Sequence[str]) -> Iterator[str]:
     yield from (f"  {sign} {path}" for path in paths[:_MAX_LISTED])
     if len(paths) > _MAX_LISTED:
         yield f"  {sign} … and {len(paths) - _MAX_LISTED} more"
+
+
+def report_warnings(context: ExecutionContext, warnings: Iterable[Diagnostic]) -> None:
+    """Report warnings with their own codes, which `context.warn` would replace."""
+    for warning in warnings:
+        if isinstance(context, UnitContext):
+            message, fix = context.masker.mask(warning.message), context.masker.mask(warning.fix)
+            context.warnings.append(replace(warning, message=message, fix=fix))
+        else:
+            context.warn(warning.message, warning.fix)
 
 
 def verify(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
@@ -161,14 +170,14 @@ class _Publication:
         if isinstance(change, Failed):
             return change
         self._warn(change.rendering)
-        self._warn_about_moves(change)
+        self._warn_about_update(change)
         self._warn_if_blocked(change.update, receipt)
         return self._describe(change)
 
     def _describe(self, change: _Change) -> Planned:
         tree, files = change.rendering.tree, change.update.changes
         summary = planned_change(self._unit.environment, tree, change.update)
-        old = change.branch.read_many([*files.written, *files.removed])
+        old = change.branch.read_many([*files.written, *files.removed, *change.update.kept])
         new = tree.contents.read_many(files.written)
         resources = resource_changes(old, new, tree.files)
         text = "\n".join([summary.text, *manifest_diffs(old, new)])
@@ -192,7 +201,7 @@ class _Publication:
         if isinstance(change, Failed):
             return change
         tree, update = change.rendering.tree, change.update
-        self._warn_about_moves(change)
+        self._warn_about_update(change)
         if stopped := context.confirm(lambda: self._describe(change)):
             return stopped
         update.check(force=receipt.drifted)
@@ -256,14 +265,9 @@ class _Publication:
             for diagnostic in error.diagnostics:
                 self._context.warn(f"Publishing would fail. {diagnostic.message}", _fix(self._unit, diagnostic))
 
-    def _warn_about_moves(self, change: _Change) -> None:
-        context = self._context
-        for warning in published_move_warnings(change.rendering.tree, change.branch, change.update):
-            if isinstance(context, UnitContext):  # `warn` would replace the code
-                message, fix = context.masker.mask(warning.message), context.masker.mask(warning.fix)
-                context.warnings.append(replace(warning, message=message, fix=fix))
-            else:
-                context.warn(warning.message, warning.fix)
+    def _warn_about_update(self, change: _Change) -> None:
+        tree, declarations = change.rendering.tree, self._session.declarations
+        report_warnings(self._context, update_warnings(tree, change.branch, change.update, declarations))
 
     def _warn(self, rendering: UnitRendering) -> None:
         for warning in rendering.tree.warnings:

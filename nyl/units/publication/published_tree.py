@@ -47,7 +47,7 @@ class CurrentTree(Struct, frozen=True, dict=True):
     @cached_property
     def digests(self) -> Mapping[str, str]:
         """The digests of the indexed files that exist."""
-        return self.published.digests(self.index.files.keys(), {})
+        return self.published.digests(self.index.paths, {})
 
     @cached_property
     def edits(self) -> tuple[ManualEdit, ...]:

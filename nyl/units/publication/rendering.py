@@ -1,6 +1,6 @@
 """Render a unit's target with the inputs in its spec, and check that its settings allow a teardown to complete."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import Any
 
@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.kubernetes.catalog.applications import catalog_name, catalog_prunes
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.session import RenderSession
@@ -17,6 +18,7 @@ from nyl.kubernetes.inputs.sources import PublicationState, UnitValues
 from nyl.kubernetes.model.index import comparable_inputs
 from nyl.kubernetes.model.resources import ApplicationDeletionPolicy
 from nyl.kubernetes.model.tree import RenderedTree
+from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.rendering.compiler import compile_plan
 from nyl.kubernetes.rendering.plan import TargetPlan, plan_target
 from nyl.project.files.trees import RecordingTree
@@ -39,6 +41,8 @@ class TeardownSettings(Struct, frozen=True):
     argocd_cluster: str = ""
     context: str | None = None
     """The kubeconfig context of `argocd_cluster`."""
+    confirming: tuple[str, ...] = ()
+    """The Applications that Argo CD deletes only after a confirmation. Only a delay depends on them."""
 
 
 class UnitRendering(Struct, frozen=True):
@@ -61,7 +65,10 @@ def render_unit(
     plan = plan_target(session, target)
     inputs = plan.inputs(open_state, UnitValues(spec.get(RELEASES, {})))
     tree = compile_plan(plan, inputs)
-    readiness = unmet_requirements(teardown_settings(plan, session.declarations), wait_policy(spec))
+    settings, policy = teardown_settings(plan, session.declarations), wait_policy(spec)
+    if policy.strategy is WaitStrategy.DELAY:
+        settings = replace(settings, confirming=TreeFiles.rendered(tree).confirming)
+    readiness = unmet_requirements(settings, policy)
     return UnitRendering(tree, _effective(inputs), digest(comparable_inputs(tree.inputs)), readiness)
 
 
@@ -93,6 +100,14 @@ def unmet_requirements(settings: TeardownSettings, policy: WaitPolicy) -> tuple[
     return tuple(_unmet(settings, policy))
 
 
+def delay_problem(confirming: Sequence[str]) -> str:
+    """Explain why no delay is long enough for Applications that wait for a confirmation."""
+    return (
+        f"teardownWait lets time pass, but Argo CD keeps {enumerated(confirming)} running until a person confirms the "
+        "deletion; set `namespace.policy: Retain` in the ApplicationGroup, or use another strategy"
+    )
+
+
 def _effective(inputs: ResolvedInputs) -> Releases:
     return {
         str(address): {name: item.value for name, item in values.items()}
@@ -113,5 +128,7 @@ def _unmet(settings: TeardownSettings, policy: WaitPolicy) -> Iterator[str]:
             f"teardownWait lets time pass, but DeploymentTarget {settings.target} has no catalog Application that "
             "would remove its Applications meanwhile"
         )
+    if policy.strategy is WaitStrategy.DELAY and settings.confirming:
+        yield delay_problem(settings.confirming)
     if policy.strategy is WaitStrategy.OBSERVE and settings.context is None:
         yield f"teardownWait observes Argo CD, but Cluster {settings.argocd_cluster} has no live.context to look with"

@@ -182,6 +182,9 @@ def test_a_unit_that_returns_during_the_wait_starts_again_once_its_old_incarnati
 def test_a_delay_is_over_automatically(declared: PublicationWorld) -> None:
     declared.publication(teardownWait={"strategy": "delay", "duration": "2h"}).commit("Wait")
     assert results(declared.reconcile())["kubernetes"] == "current"
+    assert "keeps argocd/web running until a person confirms" in declared.desired()["readiness"][0]
+    declared.write("group.yaml", GROUP.replace("{}", "{namespace: {policy: Retain}}")).commit("Retain")
+    declared.reconcile()
     declared.remove("units/kubernetes.yaml").commit("Remove")
     waits = declared.reconcile("--allow-teardown", exits=2)
     assert " until 20" in waits.environment()["units"]["kubernetes"]["detail"]

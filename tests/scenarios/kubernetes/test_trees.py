@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubernetes.project import REPOSITORY
+from tests.support.kubernetes.project import CLUSTER, GROUP, REPOSITORY
 from tests.support.worlds.trees import SETTINGS, WEB, TreeWorld
 
 
@@ -265,3 +265,47 @@ def test_a_remote_that_is_deleted_is_reported_and_nothing_is_written(world: Tree
     assert world.report("publish-tree", exits=1, hurries=True).codes == {"NYL-REMOTE-UNAVAILABLE"}
     assert world.report("diff-tree", exits=1, hurries=True).codes == {"NYL-REMOTE-UNAVAILABLE"}
     world.nyl("render-tree", "--output-dir", world.out)
+
+
+# Delete hooks
+
+
+@pytest.mark.parametrize("command", ["publish-tree", "render-tree"])
+def test_a_release_with_a_delete_hook_keeps_its_directory_until_it_is_used_again(
+    world: TreeWorld, command: str
+) -> None:
+    def update() -> tuple[set[str], list[str], bool]:
+        world.commit()
+        report = world.report(command, *(("--output-dir", world.out) if command == "render-tree" else ()))
+        details = report.json["details"]
+        return report.codes, [Path(path).name for path in details["removed"]], details["indexChanged"]
+
+    hook = "---\n{apiVersion: v1, kind: Pod, metadata: {name: backup, annotations: {helm.sh/hook: pre-delete}}}\n"
+    world.write("group.yaml", GROUP.replace("{}", "{namespace: {policy: Retain}}"))
+    world.write(WEB, (world.project / WEB).read_text() + hook).write("applications/platform/.gitkeep", "")
+    update()
+    world.remove(WEB)
+    assert update() == ({"NYL-DIRECTORY-KEPT", "NYL-SELECTION-EMPTY"}, ["web.yaml"], True)
+    assert update() == ({"NYL-SELECTION-EMPTY"}, [], False)
+    if command == "render-tree":
+        (world.out / "prod" / SETTINGS).unlink()
+    else:
+        world.by_hand({f"prod/{SETTINGS}": None})
+    world.data("two")
+    assert update() == (set(), ["backup.yaml"], True)
+
+
+# Abandoned trees
+
+
+@pytest.mark.parametrize(
+    ("cluster", "keeps_target", "warns"), [("prod", False, True), ("other", False, False), ("other", True, False)]
+)
+def test_only_an_abandoned_tree_of_the_same_argo_cd_is_reported(
+    world: TreeWorld, cluster: str, keeps_target: bool, warns: bool
+) -> None:
+    world.nyl("publish-tree")
+    target = (world.project / "target.yaml").read_text().replace("{name: prod}", "{name: production}")
+    world.write("new.yaml" if keeps_target else "target.yaml", f"{target}  clusterRef: {{name: {cluster}}}\n")
+    world.write("other.yaml", CLUSTER.replace("{name: prod}", "{name: other}")).commit()
+    assert ("NYL-APPLICATION-SHARED" in world.report("diff-tree", "--target", "production").codes) == warns

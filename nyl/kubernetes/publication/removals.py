@@ -1,0 +1,219 @@
+"""Predict what Argo CD does when objects leave a tree or an Application, and warn if that loses data or gets stuck."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.text import counted, enumerated
+from nyl.kubernetes.catalog.applications import ANNOTATION
+from nyl.kubernetes.catalog.overrides import violations
+from nyl.kubernetes.model.layout import PLACEHOLDER
+from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
+from nyl.kubernetes.publication.applications import (
+    APPLICATIONS_DIRECTORY,
+    BOOTSTRAP_COMMAND,
+    TreeApplication,
+    TreeFiles,
+    confirming_command,
+    is_deleted_with,
+    orphaning_command,
+)
+
+
+def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
+    """Return the files that must stay although their Application is removed, because it has delete hooks.
+
+    Argo CD reads hooks from the branch's head. Beside the hooks alone, it could prune the objects before they run.
+    """
+    if all(path in new.paths for path in old.paths if path.startswith(APPLICATIONS_DIRECTORY)):
+        return set()
+    removed = (application for application in old.applications.values() if application.file not in new.paths)
+    hooked = (application for application in removed if application.cascades and old.delete_hooks(application))
+    return {path for application in hooked for path in old.contents[application].values() if not new.owner(path)}
+
+
+def removal_warnings(old: TreeFiles, new: TreeFiles) -> Iterator[Diagnostic]:
+    """Yield the warnings about replacing one tree with another."""
+    before = {(application.file, name) for application, files in old.contents.items() for name in files}
+    joining = {name: each for each, files in new.contents.items() for name in files if (each.file, name) not in before}
+    for application, files in old.contents.items():
+        successor = new.applications.get(application.file)
+        if application.is_catalog and successor is None:
+            yield _replaced_catalog(application, new)
+            continue
+        staying = new.contents[successor] if successor else {}
+        leaving = {name: path for name, path in files.items() if name not in staying}
+        moved = {path: joining[name] for name, path in leaving.items() if name in joining}
+        yield from _moves(old, application, successor, moved)
+        if successor is None:
+            yield from deletion_warnings(old, application)
+            yield from _hooks(old, new, application)
+            yield from _forbidden(old, new, application)
+        else:
+            removed = old.manifests(path for path in leaving.values() if path not in moved)
+            yield from _prunings(successor, list(removed.values()), is_emptied=PLACEHOLDER in staying.keys() - files)
+
+
+def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    """Warn if Argo CD will not delete an Application without a confirmation."""
+    if waiting := tree.needing_confirmation(application):
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"The workloads of Application {application} keep running until you confirm the deletion of "
+            f"{_listed(waiting)}.",
+            f"when Argo CD has begun to delete the Application, run `{_confirm(application)}`; to keep the objects, "
+            f"or before you restore the Application, run `{orphaning_command(application)}`",
+        )
+
+
+def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Diagnostic | None:
+    """Warn if an abandoned tree has the same Applications. A central Argo CD manages all destination clusters."""
+    shared = [
+        application
+        for file, application in other.applications.items()
+        if file in new.applications and (is_central or application.cluster == new.applications[file].cluster)
+    ]
+    if not shared:
+        return None
+    rivals = (each for each in other.applications.values() if each.is_catalog and each.file not in new.paths)
+    steps = [*(f"delete the old catalog with `{orphaning_command(rival)}`" for rival in rivals), *_bootstrap(new)]
+    return _warning(
+        Code.APPLICATION_SHARED,
+        f"The tree in {other.prefix or 'the root'} on the same branch also defines "
+        f"{counted(len(shared), 'Application')} of this tree: {enumerated(shared)}. Argo CD keeps deploying that "
+        "tree, or alternates between both if it has both catalogs.",
+        f"after publishing, {', then '.join([*steps, f'delete {other.prefix} from the branch'])}",
+    )
+
+
+def _replaced_catalog(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
+    steps = [f"before publishing, run `{orphaning_command(catalog)}`", *_bootstrap(new)]
+    risk = "deletes every workload with it" if catalog.cascades else "stops syncing it"
+    return _warning(
+        Code.REMOVAL_BLOCKED,
+        f"The catalog Application {catalog} is removed, but it contains itself. Argo CD {risk} when it prunes it.",
+        "; afterwards, ".join(steps),
+    )
+
+
+def _bootstrap(tree: TreeFiles) -> Iterator[str]:
+    for application in tree.applications.values():
+        if application.is_catalog:
+            path = f"{tree.prefix}/{application.file}".lstrip("/")
+            yield f"apply the new catalog from the deploy branch with `{BOOTSTRAP_COMMAND} {path}`"
+
+
+def _hooks(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    hooks = old.delete_hooks(application)
+    if not hooks or new.owner(f"{application.directory}/{PLACEHOLDER}"):
+        return
+    if application.cascades:
+        yield _warning(
+            Code.DIRECTORY_KEPT,
+            f"Argo CD runs {_listed(hooks)} when it deletes Application {application} and its objects, so "
+            f"{application.directory} stays in the tree.",
+            "you can delete that directory when the Application is gone",
+        )
+    else:
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"Application {application} keeps its objects, so its delete hooks are removed with it: {_listed(hooks)}. "
+            "Argo CD may wait for them forever.",
+            f"if the Application remains after publishing, run `{orphaning_command(application)}`",
+        )
+
+
+def _forbidden(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    """Warn if the project loses a permission that the deletion needs. Argo CD then skips the objects silently."""
+    project = new.projects.get(application.project)
+    if project is None:
+        return
+    manifest = old.manifests([application.file])[application.file]
+    objects = old.manifests(old.contents[application].values()).values()
+    identities = [found.identity for found in objects if is_deleted_with(application, found)]
+    denied = dict(violations(project.value["spec"], manifest, project.identity.namespace, identities))
+    if identities and denied:
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"Argo CD cannot delete the objects of Application {application}, because AppProject "
+            f"{application.project} does not permit {', '.join(denied)}.",
+            "keep that permission in the project until the Application is gone",
+        )
+
+
+def _prunings(application: TreeApplication, leaving: list[Manifest], *, is_emptied: bool) -> Iterator[Diagnostic]:
+    """Warn if an Application that remains will not prune objects by itself."""
+    pruned = [found for found in leaving if application.option(found, "Prune") != "false" and not found.is_hook]
+    waiting = [found for found in pruned if application.option(found, "Prune") == "confirm"]
+    automated = application.automated
+    if automated is not None and is_emptied and not automated >= {"prune", "allowEmpty"}:
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"The Release of Application {application} renders no objects. Argo CD does not empty an Application "
+            "automatically, so its workloads keep running.",
+            "delete the Release, or set `prune` and `allowEmpty` in its group's `spec.syncPolicy.automated`",
+        )
+    elif automated is not None and pruned and "prune" not in automated:
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"Application {application} does not prune automatically, so Argo CD keeps {_listed(pruned)}.",
+            f"after publishing, sync {application.name} with pruning in Argo CD",
+        )
+    elif waiting:
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"Argo CD deploys no change to Application {application} until you confirm the deletion of "
+            f"{_listed(waiting)}.",
+            f"when Argo CD has begun to sync, run `{_confirm(application)}`",
+        )
+
+
+def _moves(
+    old: TreeFiles,
+    application: TreeApplication,
+    successor: TreeApplication | None,
+    moved: Mapping[str, TreeApplication],
+) -> Iterator[Diagnostic]:
+    at_risk: dict[TreeApplication, list[ObjectIdentity]] = {}
+    for path, manifest in old.manifests(moved).items():
+        is_lost = (
+            successor.option(manifest, "Prune") != "false" if successor else is_deleted_with(application, manifest)
+        )
+        if is_lost and not manifest.identity.is_generated:
+            at_risk.setdefault(moved[path], []).append(manifest.identity)
+    for new, objects in at_risk.items():
+        yield _move_warning(application, new, objects, remains=successor is not None)
+
+
+def _move_warning(
+    old: TreeApplication, new: TreeApplication, objects: list[ObjectIdentity], *, remains: bool
+) -> Diagnostic:
+    if remains:
+        risk = f"syncs {old.name} with pruning"
+        protection = f"the annotation `{ANNOTATION}: Prune=false` on these objects"
+        if any(identity.kind == "Namespace" for identity in objects):
+            protection += " (for a generated Namespace, the group's `spec.namespace.policy: Retain`)"
+    else:
+        risk = f"deletes {old.name}"
+        protection = f"`applicationDeletionPolicy: Orphan` in the ApplicationGroup of {old.name}"
+    # Long lists are truncated, so the objects that contain data come first.
+    objects = sorted(objects, key=lambda identity: not identity.kind.startswith(("Persistent", "Stateful", "Namesp")))
+    return _warning(
+        Code.OBJECT_MOVED,
+        f"Application {new} takes over {counted(len(objects), 'object')} from Application {old}: "
+        f"{enumerated(objects)}. Argo CD may delete them and their data when it {risk}.",
+        f"keep the objects in {old.name}, or move them in two steps: publish only {protection}, wait until Argo CD "
+        "has synced that change, then publish the move",
+    )
+
+
+def _confirm(application: TreeApplication) -> str:
+    return confirming_command(application.namespace, application.name)
+
+
+def _listed(manifests: Iterable[Manifest]) -> str:
+    return enumerated([manifest.identity for manifest in manifests])
+
+
+def _warning(code: Code, message: str, fix: str) -> Diagnostic:
+    return Diagnostic(code, message, fix, Severity.WARNING)

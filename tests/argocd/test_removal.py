@@ -1,0 +1,71 @@
+"""What is removed in Git leaves the cluster, or the plan says what stops it and how to continue."""
+
+import re
+
+from tests.support.servers.argocd import ARGO
+from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, hook
+
+RETAIN = {"policy": "Retain"}
+
+
+def test_a_removed_group_runs_its_delete_hooks_before_its_workloads_and_project_go(world, argocd):
+    web, db = world.of("web"), world.of("db")
+    world.group(
+        namespace=RETAIN,
+        projectTemplate={"name": world.name, "destinationNamespaces": [web, db]},
+        syncPolicy={"automated": AUTOMATED["automated"] | {"allowEmpty": True}},
+    )
+    cleanup = hook("post-delete", "job:slow", "cleanup", "helm.sh/hook")
+    world.release("web", deployment()).release("db", claim(), hook("PreDelete", "job:slow", "backup"), cleanup)
+    world.deploy("web", "db")
+
+    world.remove("groups").commit()
+    assert f"PersistentVolumeClaim {db}/data" in str(world.plan().unit("kubernetes")["resources"])
+    assert "NYL-DIRECTORY-KEPT" in world.reconcile().codes
+    # The Application sees the new commit before the catalog does.
+    argocd.wait_until_synced(db)
+    argocd.refresh(world.catalog)
+    argocd.until(lambda: argocd.get("jobs", db, "backup"), db)
+    assert argocd.get("persistentvolumeclaims", db, "data")
+    argocd.settle("jobs", db, "backup")
+    argocd.settle("jobs", db, "cleanup")
+    argocd.until(lambda: not argocd.api.get(f"{ARGO}/appprojects/{world.name}"), web, db)
+    assert argocd.uids(web, db).keys() == {web, db}
+
+
+def test_each_printed_command_lets_a_removal_that_needs_confirmation_continue(world, argocd):
+    web, db, old, extra = map(world.of, ("web", "db", "old", "extra"))
+    world.release("web", deployment(), additionalNamespaces=[extra]).release("db", claim()).release("old", deployment())
+    world.deploy("web", "db", "old")
+    before = argocd.uids(db)
+
+    world.release("web", deployment("web:2")).remove("applications/shop/db.yaml").remove("applications/shop/old.yaml")
+    world.commit()
+    planned = [found for found in world.plan().diagnostics if found["code"] == "NYL-REMOVAL-BLOCKED"]
+    (_, keep), (confirm_deletion, _), (confirm_pruning,) = (re.findall("`(.*?)`", found["fix"]) for found in planned)
+    world.reconcile()
+    argocd.refresh(world.catalog, web)
+    argocd.until(lambda: all("deletionTimestamp" in argocd.application(name)["metadata"] for name in (db, old)), db)
+    argocd.until(lambda: "confirm" in argocd.application(web)["status"]["operationState"]["message"], web)
+    assert argocd.get("deployments", old, "web")
+    world.shell("\n".join([keep, confirm_deletion, confirm_pruning]))
+    argocd.until(lambda: not (argocd.application(old) or argocd.uids(old, extra)), old, web)
+
+    world.release("db", claim()).commit()
+    world.reconcile()
+    argocd.wait_until_synced(world.catalog, web, db)
+    assert "web:2" in str(argocd.get("deployments", web, "web")["spec"])
+    assert argocd.uids(db) == before
+
+
+def test_a_retained_namespace_and_an_empty_release_leave_their_applications_synced(world, argocd):
+    web, db, extra = map(world.of, ("web", "db", "extra"))
+    policy = {"automated": AUTOMATED["automated"] | {"allowEmpty": True}}
+    world.group(namespace=RETAIN, syncPolicy=policy, sharedNamespaces={db: {"owner": {"kind": "External"}}})
+    argocd.api.create_namespace(db)
+    world.release("web", deployment(), additionalNamespaces=[extra]).release("db", deployment()).deploy("web", "db")
+
+    world.release("web", deployment()).release("db").commit()
+    assert not world.reconcile().codes
+    argocd.wait_until_synced(web, db)
+    assert argocd.uids(db, extra).keys() == {db, extra}
