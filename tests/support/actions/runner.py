@@ -28,6 +28,8 @@ from tests.support.process.warm import run_warm
 SECONDS = 120.0
 ACTION = Path(__file__).parents[3]
 """The directory of this project's own action.yml."""
+NO_API = "http://127.0.0.1:0"
+"""The API's address unless a test serves one. No server can listen on port 0, so a request fails immediately."""
 
 Watch = Callable[["subprocess.Popen[bytes]"], None]
 """Is given the shell of a step that has started."""
@@ -158,7 +160,7 @@ class ActionsRunner:
             "run_id": "4711",
             "run_attempt": "1",
             "server_url": server,
-            "api_url": self._job_variables.get("GITHUB_API_URL", "https://api.github.com"),
+            "api_url": self._job_variables.get("GITHUB_API_URL", NO_API),
             "workspace": str(self.workspace),
             "workflow": "nyl",
             "token": token,
