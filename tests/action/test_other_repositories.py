@@ -12,7 +12,9 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.git.remote.mirrors import mirror
+from nyl.git.remote.remotes import explain_push_failure
 from nyl.git.repository import Repository
+from nyl.git.updates import RefUpdate
 from nyl.project.config import load_config
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
@@ -109,6 +111,16 @@ def test_the_error_for_an_inaccessible_repository_names_the_setting(host: GitHos
         fetch(host, host.checkout(), host.add(MODULES), {"NYL_GIT_TOKEN": token})
     assert fix in str(caught.value.diagnostic.fix)
     assert host.tokens(MODULES) <= {"expired-token"}
+
+
+def test_a_push_with_a_read_only_token_names_the_permission(world: World, host: GitHost) -> None:
+    variables = {"GITHUB_SERVER_URL": host.server.address, "NYL_GIT_TOKEN": READ_TOKEN}
+    project = Repository.discover(world.root, world.environ | variables, NoPauses())
+    remote = mirror(project, world.tmp / "cache", host.add(MODULES, {"a": ""}))
+    tip = remote.fetch("refs/heads/main")["refs/heads/main"]
+    cause = explain_push_failure(remote.push([RefUpdate("refs/heads/deploy", tip, None)]))
+    assert cause is not None
+    assert "`Contents: Read and write` for the token in `github.git_token`" in cause.fix
 
 
 def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(world: World, host: GitHost) -> None:

@@ -66,6 +66,7 @@ _PEELED = "^{}"
 """The suffix of `ls-remote` entries for the targets of annotated tags."""
 
 _CONFLICT = re.compile(r"'(?P<ref>refs/[^']+)' exists; cannot create|directory file conflict")
+_FORBIDDEN = "The requested URL returned error: 403"
 _NO_ATOMIC = "does not support --atomic"
 
 
@@ -333,6 +334,13 @@ def explain_push_failure(result: PushResult) -> PushFailureCause | None:
         return PushFailureCause(
             "The repository does not support atomic pushes, which nyl requires to keep its refs consistent.",
             "enable atomic pushes on the server with `git config receive.advertiseAtomic true`",
+            of_repository=True,
+        )
+    if _FORBIDDEN in output:
+        return PushFailureCause(
+            "The credentials have no permission to push (HTTP 403).",
+            "give the token write access (in GitHub Actions, `contents: write` for the workflow's repository, or "
+            "`Contents: Read and write` for the token in `github.git_token`)",
             of_repository=True,
         )
     if result.answered and demands_signature(output):

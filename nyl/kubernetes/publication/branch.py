@@ -306,7 +306,7 @@ def _push_error(place: BranchPlace, expected: str | None, result: PushResult) ->
         Code.PUSH_REFUSED,
         f"{place.refs.description} rejected the push to {place.ref}{f': {response}' if response else ''}. "
         f"Nothing was published.{f' {blocker.why}' if blocker else ''}",
-        f"publish to another {'repository' if blocker.of_repository else 'branch or repository'}, or {blocker.fix}"
+        f"{blocker.fix}, or publish to another {'repository' if blocker.of_repository else 'branch or repository'}"
         if blocker
         else f"allow this runner to push to {place.ref} (add a branch rule bypass, or `contents: write` in GitHub "
         "Actions)",

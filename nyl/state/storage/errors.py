@@ -181,7 +181,7 @@ def _diagnose(refs: StateRefs, ref: str, result: PushResult) -> tuple[str, str]:
     """Return the likely cause of a rejection and its fix."""
     cause = explain_push_failure(result)
     if cause is not None:
-        return cause.why, f"{_OTHER_REPOSITORY if cause.of_repository else _OTHER_LOCATION}, or {cause.fix}"
+        return cause.why, f"{cause.fix}, or {_OTHER_REPOSITORY if cause.of_repository else _OTHER_LOCATION}"
     if not result.answered:
         return _UNREACHED, _UNREACHED_FIX
     if refs.is_coordination(ref):

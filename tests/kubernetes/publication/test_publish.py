@@ -319,14 +319,14 @@ def test_a_repository_without_atomic_pushes_is_reported_as_the_blocker(deploy: D
     error = refused(deploy, rendered({WEB: "a"})).diagnostic
     assert error.code is Code.PUSH_REFUSED
     assert "does not support atomic pushes" in error.message
-    assert error.fix.startswith("publish to another repository, or enable atomic pushes on the server")
+    assert error.fix.startswith("enable atomic pushes on the server")
 
 
 def test_a_ref_that_leaves_no_room_for_the_branch_is_not_to_be_deleted(deploy: DeployBranch) -> None:
     deploy.git("update-ref", f"{REF}/state", deploy.scene.remote_refs()["refs/heads/main"])
     error = refused(deploy, rendered({WEB: "a"})).diagnostic
     assert error.code is Code.PUSH_REFUSED
-    assert error.fix == f"publish to another branch or repository, or rename {REF}/state on the remote if it is unused"
+    assert error.fix == f"rename {REF}/state on the remote if it is unused, or publish to another branch or repository"
 
 
 class _Death(BaseException):
