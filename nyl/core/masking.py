@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, quote_plus, unquote
 from weakref import WeakSet
 
-from nyl.core.canonical import digest
+from nyl.core.canonical import canonical_json, digest
 
 MASK = "***"
 SHORTEST_MASKED = 4
@@ -85,6 +85,16 @@ class Masker:
             text = known.mask_wrapped(text)
         return known.pattern.sub(MASK, text) if known.occur_in(text) else text
 
+    def ranges(self, text: str) -> list[tuple[int, int]]:
+        """Return the start and end of each secret in a text. A short one counts only as a whole word."""
+        known = self._known
+        matches = known.pattern.finditer(text) if known.occur_in(text) else ()
+        return [
+            match.span()
+            for match in matches
+            if len(match[0]) >= SHORTEST_RUNNER_VALUE or _whole_words([match[0]]).match(text, match.start())
+        ]
+
     def split(self, text: str) -> tuple[str, str]:
         """Split streamed text into a masked prefix and a remainder that may contain the start of a secret.
 
@@ -144,15 +154,15 @@ class DisplayMasker(Masker):
 
 
 def tool_masker(
-    secrets: Iterable[str], passed: Mapping[str, str], declared: Mapping[str, str], names: Collection[str]
+    secrets: Iterable[str], passed: Mapping[str, str], declared: Iterable[str], names: Collection[str]
 ) -> DisplayMasker:
     """Return the masker for a tool that receives `secrets` and the `passed` runner variables.
 
-    It hides all `declared` secret variables, because a tool can also read one from a file that an earlier step wrote.
+    It hides all `declared` secret values, because a tool can also read one from a file that an earlier step wrote.
     """
     passwords = (password for value in passed.values() for password in url_passwords(value))
     masker = DisplayMasker(Masker((*secrets, *passwords)))
-    masker.hide_variables((*declared.values(), *likely_secrets(passed)), names)
+    masker.hide_variables((*declared, *likely_secrets(passed)), names)
     return masker
 
 
@@ -166,13 +176,38 @@ def likely_secrets(variables: Mapping[str, str]) -> Iterator[str]:
 def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]:
     """Return the texts that reveal secret variables: their lines and members, also after decoding base64.
 
-    Short texts and parts of `names`, such as a unit's, are omitted, because masking them would corrupt reports.
+    Short lines and members, and parts of `names`, such as a unit's, are omitted, because masking them would corrupt
+    reports.
     """
+    values = tuple(values)
     forms = (form for value in values for form in (value, _decoded(value)))
     parts = (part for form in forms for part in _with_parts(_PUBLIC_MEMBERS.sub("", form)))
     lines = {line.strip() for part in parts for line in _LINE_ENDS.split(part)}
     distinctive = (line for line in lines if len(line) >= SHORTEST_RUNNER_VALUE and not _PUBLIC_LINE.fullmatch(line))
-    return {line for line in distinctive if not any(line in name for name in names)}
+    short = (text for text in map(str.strip, values) if SHORTEST_MASKED <= len(text) < SHORTEST_RUNNER_VALUE)
+    return {text for text in (*distinctive, *short) if not any(text in name for name in names)}
+
+
+def secret_ranges(outputs: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
+    """Locate the values of secret variables in each output's canonical JSON. Outputs without one are omitted."""
+    masker = Masker(secret_texts(secrets))
+    ranges = {name: tuple(masker.ranges(canonical_json(value).decode())) for name, value in outputs.items()}
+    return {name: found for name, found in ranges.items() if found}
+
+
+def located_secrets(outputs: Mapping[str, Any], ranges: Mapping[str, Iterable[tuple[int, int]]]) -> Iterator[str]:
+    """Yield the texts that `secret_ranges` located."""
+    for name in outputs.keys() & ranges.keys():
+        document = canonical_json(outputs[name]).decode()
+        for start, end in ranges[name]:
+            text = document[start:end]
+            with suppress(ValueError):  # the range may span more than the inside of one string
+                text = json.loads(f'"{text}"')
+            yield text
+
+
+def _whole_words(words: Iterable[str]) -> re.Pattern[str]:
+    return re.compile(rf"(?<!\w)(?:{'|'.join(map(re.escape, words))})(?!\w)")
 
 
 def _decoded(value: str) -> str:
@@ -212,7 +247,7 @@ def has_url_password(value: Any) -> bool:
 
 
 class RunnerValues:
-    """Masks the runner's `TF_VAR_*` values, and the `secret` variables even if they are `public`, in published reports.
+    """Masks the runner's `TF_VAR_*` values, and the `secrets` even if they are `public`, in published reports.
 
     CI systems mask their secrets in logs only, and any `TF_VAR_*` value may be one. Short values and `names`, such as
     an environment's, are left as they are.
@@ -223,7 +258,7 @@ class RunnerValues:
         environ: Mapping[str, str],
         public: Iterable[str] = (),
         names: Collection[str] = (),
-        secret: Iterable[str] = (),
+        secrets: Iterable[str] = (),
     ) -> None:
         patterns = tuple(public)
         values = {
@@ -233,14 +268,14 @@ class RunnerValues:
             for text in _with_parts(value)
             if len(text.strip()) >= SHORTEST_RUNNER_VALUE
         }.difference(names)
-        values |= secret_texts((environ.get(name, "") for name in secret), names)
-        words = sorted(filter(str.isalpha, values))
-        self._words = re.compile(rf"\b(?:{'|'.join(words)})\b") if words else None
+        values |= secret_texts(secrets, names)
+        words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
+        self._words = _whole_words(words) if words else None
         self._others = Masker(values.difference(words))
         self.is_empty = not values
 
     def mask(self, text: str) -> str:
-        """Replace the values with `***`. One that consists of letters is replaced only as a whole word."""
+        """Replace the values with `***`. One that is short or consists of letters is replaced only as a whole word."""
         masked = self._others.mask_registered(text)
         return self._words.sub(MASK, masked) if self._words else masked
 

@@ -1,6 +1,6 @@
 """Hide the runner's secret and Terraform variables in reports that become comments, summaries or artifacts."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from typing import Any, cast
@@ -11,7 +11,7 @@ from nyl.core.masking import RunnerValues, has_url_password, mask_urls
 from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
-from nyl.engine.model.results import Report
+from nyl.engine.model.results import EnvironmentReport, Report, UnitReport
 
 _IDENTIFIERS = frozenset(
     {"environment", "unit", "kind", "run", "source", "desired", "observed", "tree", "project", "location", "graph"}
@@ -26,20 +26,55 @@ def without_runner_values(
     report: Report,
     environ: Mapping[str, str],
     public: Sequence[str],
-    secret: Iterable[str] = (),
+    secrets: Collection[str] = (),
     *,
     keeps_outputs: bool,
 ) -> Report:
-    """Mask the `RunnerValues` in every text of a report, and URL passwords in outputs."""
+    """Mask the `RunnerValues` in every text of a report, and URL passwords in outputs.
+
+    With `keeps_outputs`, for programs that read them, outputs and details lose only the declared `secrets`.
+    """
     sections = report.environments
     names = {name for section in sections for name in (section.environment, *(row.unit for row in section.units))}
-    values = RunnerValues(environ, public, names.union(section.source or "" for section in sections), secret)
+    names |= {section.source or "" for section in sections}
+    declared, values = RunnerValues({}, (), names, secrets), RunnerValues(environ, public, names, secrets)
     if not values.is_empty:
         kept = _IDENTIFIERS | {"outputs", "details"} if keeps_outputs else _IDENTIFIERS
         report = cast(Report, _masked(report, values.mask, kept))
+    if not declared.is_empty:
+        report = _without_secret_data(report, declared.mask)
     if not any(has_url_password(row.outputs) for section in sections for row in section.units):
         return report
     return cast(Report, _masked(report, mask_urls, _IDENTIFIERS))
+
+
+def _without_secret_data(report: Report, mask: Callable[[str], str]) -> Report:
+    def section(each: EnvironmentReport) -> EnvironmentReport:
+        units = tuple(_unit_without_secrets(unit, mask) for unit in each.units)
+        return replace(each, units=units, details=_masked(each.details, mask, _IDENTIFIERS))
+
+    details = _masked(report.details, mask, _IDENTIFIERS)
+    return replace(report, environments=tuple(map(section, report.environments)), details=details)
+
+
+def _unit_without_secrets(unit: UnitReport, mask: Callable[[str], str]) -> UnitReport:
+    """Mask a unit's outputs. A previewed value is omitted instead, so that `reconcile --plan` uses the current one."""
+    if unit.outputs:
+        unit = replace(unit, outputs={name: _masked_data(value, mask) for name, value in unit.outputs.items()})
+    if unit.preview and (previewed := unit.preview.fingerprint_values):
+        public = {pointer: value for pointer, value in previewed.items() if _masked_data(value, mask) == value}
+        unit = replace(unit, preview=replace(unit.preview, fingerprint_values=public))
+    return unit
+
+
+def _masked_data(value: Any, mask: Callable[[str], str]) -> Any:
+    """Mask a JSON value, including its keys. A number that contains a secret becomes a string."""
+    if isinstance(value, Mapping):
+        return {mask(key): _masked_data(item, mask) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return type(value)(_masked_data(item, mask) for item in value)
+    masked = mask(str(value))
+    return value if masked == str(value) else masked
 
 
 def _masked(value: Any, mask: Callable[[str], str], kept: frozenset[str]) -> Any:

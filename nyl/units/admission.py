@@ -68,17 +68,15 @@ class Admitted:
 
     def warnings(self, environment: str, unit: str, secret_variables: Mapping[str, str]) -> Iterator[Diagnostic]:
         """Warn about each secret, and each of the unit's variables from a GitHub secret, that is too short to mask."""
-        from nyl.core.masking import SHORTEST_MASKED, SHORTEST_RUNNER_VALUE
+        from nyl.core.masking import SHORTEST_MASKED
 
         fix = "use a longer value"
         if self.is_editable:
             fix += ", or move it to `spec.env.values` if it is not confidential"
-        limits = [(name, value, SHORTEST_MASKED) for name, value in self.named_secrets.items()]
         received = sorted(secret_variables.items() & self.variables.items())
-        limits += [(f"variable {name}", value, SHORTEST_RUNNER_VALUE) for name, value in received]
-        for name, value, shortest in limits:
-            if 0 < len(value.strip()) < shortest:
-                message = f"nyl cannot mask {name}, because it has fewer than {shortest} characters."
+        for name, value in (*self.named_secrets.items(), *((f"variable {name}", value) for name, value in received)):
+            if 0 < len(value.strip()) < SHORTEST_MASKED:
+                message = f"nyl cannot mask {name}, because it has fewer than {SHORTEST_MASKED} characters."
                 yield Diagnostic(Code.SECRET_UNMASKED, message, fix, Severity.WARNING, environment, unit)
 
     def failure(self) -> Failed | None:

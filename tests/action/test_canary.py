@@ -16,6 +16,7 @@ from tests.support.actions.events import push
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
+from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
 WORD = "cnry/W0rd+4fd1?&=ü"
@@ -113,7 +114,7 @@ def test_no_secret_is_in_a_preview_or_a_plan_error(world: World, runner: Runners
 
 
 def test_a_github_secret_changes_no_result_or_digest(world: World) -> None:
-    shared = {"SUBSCRIPTION": "0b1f6471-1bf0-4dda", "PGPASSWORD": "postgres", "PORT": "5432", "APP": "billing"}
+    shared = {"SUBSCRIPTION": "0b1f6471-1bf0-4dda", "PGPASSWORD": "postgres", "PORT": "543", "APP": "billing"}
     script = """printf '{"id": "/%s/postgres.internal"}' "$SUBSCRIPTION" > "$NYL_OUTPUTS" """
     plan = ["sh", "-c", "echo $SUBSCRIPTION $PGPASSWORD $PORT $APP"]
     env = {"passthrough": list(shared)}
@@ -122,7 +123,7 @@ def test_a_github_secret_changes_no_result_or_digest(world: World) -> None:
     world.environ |= shared
 
     planned = world.plan().json["environments"]["dev"]["units"]["billing-db"]
-    assert planned["changes"].strip() == "*** *** 5432 billing"
+    assert planned["changes"].strip() == "*** *** 543 billing"
     assert planned["changeDigest"] == digest_bytes(f"{' '.join(shared.values())}\n".encode())
 
     done = world.reconcile(f"--report=markdown:{world.tmp}/result.md")
@@ -134,6 +135,28 @@ def test_a_github_secret_changes_no_result_or_digest(world: World) -> None:
     assert "cannot mask variable PORT" in result
     world.plan(f"--report=json:{world.tmp}/plan.json")
     assert "0b1f6471" not in result + (world.tmp / "plan.json").read_text()
+
+
+def test_a_secret_in_an_output_reaches_its_consumers_but_no_report_of_any_job(world: World) -> None:
+    account, gate = "210987654321", {"ACCOUNT": "210987654321"}
+    script = """printf '{"arn": "arn:%s:db", "id": %s}' "$ACCOUNT" "$ACCOUNT" > "$NYL_OUTPUTS" """
+    producer = {"outputs": {"arn": {"type": "string"}, "id": {"type": "integer"}}, "env": {"passthrough": [*gate]}}
+    plan = ["sh", "-c", 'echo "account $(echo $ARN | cut -d: -f2)"']
+    consumer = {"env": {"values": {"ARN": from_unit("db", "arn")}}, "plan": plan, "fingerprint": ["printenv", "ARN"]}
+    world.environment().unit("db", script=script, **producer).write("nyl.toml", '[github]\nsecrets = ["ACCOUNT"]\n')
+    world.initialise().reconcile(f"--report=json:{world.tmp}/first.json", environ=gate)
+    world.unit("db", script=f"{script}; true", **producer)
+    world.unit("app", script=f"echo $ARN > {world.tmp}/received", **consumer).commit()
+
+    files = {name: world.tmp / f"{name}.json" for name in ("first", "plan", "status", "result")}
+    world.plan("--preview", f"--report=json:{files['plan']}", environ={"ACCOUNT": "read-only"})
+    world.nyl("status", "-e", "dev", f"--report=json:{files['status']}", exits=None)
+    world.reconcile(f"--plan={files['plan']}", f"--report=json:{files['result']}", environ=gate)
+
+    assert (world.tmp / "received").read_text() == f"arn:{account}:db\n"
+    assert "account ***" in files["plan"].read_text()
+    assert '"arn": "arn:***:db"' in files["status"].read_text()
+    assert [name for name, file in files.items() if account in file.read_text()] == []
 
 
 def test_a_pull_request_cannot_unmask_a_secret_of_the_running_workflow(world: World) -> None:

@@ -11,7 +11,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nyl.core.masking import Masker, RunnerValues, likely_secrets, mask_address, tool_masker
+from nyl.core.masking import (
+    Masker,
+    RunnerValues,
+    likely_secrets,
+    located_secrets,
+    mask_address,
+    secret_ranges,
+    tool_masker,
+)
 
 SECRET = "p@ss w/rd+\"'<é>"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADANBgkqhkiG9w0\n  4uJ8sT2bPq5rXvYw7ZkL\r\n-----END KEY-----\n"
@@ -169,22 +177,34 @@ def test_a_name_suggests_a_secret_unless_its_value_is_short_or_a_path(name: str)
 
 
 def test_the_ordinary_lines_of_a_secret_file_stay_readable() -> None:
-    masker = tool_masker((), {}, {"A": "apiVersion: v1\nkind: Config\nusers:\n- token: abcdef\n1234", "B": PEM}, ())
+    masker = tool_masker((), {}, ["apiVersion: v1\nkind: Config\nusers:\n- token: abcdef\n1234", PEM], ())
     ordinary = "apiVersion: v1\nkind: ConfigMap\nusers: 1234\n-----BEGIN KEY-----\n"
     assert masker.mask(f"{ordinary}- token: abcdef") == f"{ordinary}***"
 
 
 def test_a_secret_variable_is_masked_even_if_it_is_listed_as_public() -> None:
-    values = RunnerValues({"TF_VAR_a": "first-value", "TF_VAR_b": "second-value"}, ["TF_VAR_*"], secret=["TF_VAR_a"])
+    values = RunnerValues(
+        {"TF_VAR_a": "first-value", "TF_VAR_b": "second-value"}, ["TF_VAR_*"], secrets=["first-value"]
+    )
     assert values.mask("first-value second-value") == "*** second-value"
+
+
+def test_a_short_secret_variable_is_masked_as_a_whole_word() -> None:
+    assert RunnerValues({}, secrets=["5432", "eu"]).mask("eu db:5432 sha256:a5432f") == "eu db:*** sha256:a5432f"
+
+
+def test_the_ranges_of_secrets_in_outputs_lead_back_to_them() -> None:
+    outputs = {"url": {"ü": ['db://pa"ss-word@host']}, "account": 123456789012, "digest": "a5432f"}
+    ranges = secret_ranges(outputs, ['pa"ss-word', "123456789012", "5432"])
+    assert sorted(located_secrets(outputs, ranges)) == ["123456789012", 'pa"ss-word']
 
 
 def test_an_address_stays_unique_and_ignores_the_secrets_of_other_units() -> None:
     passed = {"ZONE": "example.com"}
-    values = RunnerValues(passed, secret=["ZONE", "OTHER"])
+    values = RunnerValues(passed, secrets=passed.values())
 
     def masked(key: str, declared: dict[str, str]) -> str:
-        return mask_address(f'dns.a["{key}"]', tool_masker((), passed, passed | declared, ()), values)
+        return mask_address(f'dns.a["{key}"]', tool_masker((), passed, (passed | declared).values(), ()), values)
 
     assert re.fullmatch(r'dns\.a\["\*\*\*"\] \(\w{8}\)', masked("example.com", {}))
     assert masked("eu-west-1", {"OTHER": "eu-west-1"}) == 'dns.a["eu-west-1"]'

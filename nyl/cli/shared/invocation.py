@@ -99,7 +99,7 @@ def run_operation(
     targets: Sequence[Target] = ()
     environ: Mapping[str, str] = {}
     public: Sequence[str] = ()
-    secret: Sequence[str] = ()
+    secrets: Callable[[], Sequence[str]] = tuple
     is_streamed = False
     try:
         process = surroundings()
@@ -120,7 +120,9 @@ def run_operation(
                 cancellation=cancellation,
             )
             workspace.spool = Spool()
-            secret = tuple(workspace.secret_variables) if targets else ()
+            if targets:
+                workspace.secret_values()  # loads the variables here, where an error is reported
+                secrets = workspace.secret_values
             report = act(workspace)
             if view.is_interactive or report.activity is not None:
                 from nyl.engine.prepare.facts import with_facts
@@ -146,7 +148,7 @@ def run_operation(
         write=view.write,
         environ=environ,
         public_variables=public,
-        secret_variables=secret,
+        secrets=secrets(),
     )
     if view.is_interactive and view.summary is not None:
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal

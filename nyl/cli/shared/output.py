@@ -123,16 +123,16 @@ def emit(
     write: Callable[[str], None] = write_out,
     environ: Mapping[str, str] = _NO_VARIABLES,
     public_variables: Sequence[str] = (),
-    secret_variables: Collection[str] = (),
+    secrets: Collection[str] = (),
 ) -> Exit:
     """Write a report to all destinations and return the exit code.
 
     `received` contains diagnostics emitted during the operation; duplicates are printed once. `environ` provides the CI
-    context for Markdown reports, and the values that report files hide: the `secret_variables`, and the `TF_VAR_*`
+    context for Markdown reports, and the values that report files hide: the `secrets`, and the `TF_VAR_*`
     variables that are not `public_variables`.
     """
     for target in targets:
-        report = _write_target(report, target, environ, public_variables, secret_variables)
+        report = _write_target(report, target, environ, public_variables, secrets)
     qualified = len(report.environments) > 1
     variables = environment_variables()
     with formatting_for(sys.stderr if write is write_err else sys.stdout, variables):
@@ -250,13 +250,12 @@ def operation_name(arguments: Sequence[str]) -> str:
 
 
 def _write_target(
-    report: Report, target: Target, environ: Mapping[str, str], public: Sequence[str], secret: Collection[str]
+    report: Report, target: Target, environ: Mapping[str, str], public: Sequence[str], secrets: Collection[str]
 ) -> Report:
     """Write a report file and return the report, with a diagnostic added on failure."""
     from nyl.report.runner_values import without_runner_values
 
-    # Programs read the outputs in JSON, and the state has them too.
-    published = without_runner_values(report, environ, public, secret, keeps_outputs=target.form is TargetForm.JSON)
+    published = without_runner_values(report, environ, public, secrets, keeps_outputs=target.form is TargetForm.JSON)
     try:
         _write_file(target.path, _target_chunks(published, target.form, environ))
     except OSError as error:

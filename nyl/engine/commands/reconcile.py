@@ -211,6 +211,7 @@ class ReconcileRun(Run):
             reason="" if request.reapply else request.reason or "",
             approver=self._approver,
             reapply={"by": str(self._transaction.identity), "reason": request.reason or ""},
+            secret_values=self._workspace.secret_values,
         )
         permissions = Permissions(
             request.deletions.teardown,

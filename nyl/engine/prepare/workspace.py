@@ -74,6 +74,8 @@ class Workspace:
         """Stores large plan texts. Without it, reports contain plain strings."""
         self.declared_claims: dict[str, Declarations] = {}
         """The claims of every environment's units, by commit. The runs of all environments check the same ones."""
+        self.stored_secrets: set[str] = set()
+        """The GitHub secrets in the outputs of the states read so far. This job may not have their variables."""
         repository.signing.is_requested = lambda: self.config.sign_commits
         self._projects: dict[str, Project] = {}
         self._partial_projects: dict[str, Project] = {}
@@ -147,6 +149,10 @@ class Workspace:
         with suppress(NylError):  # an operation that needs nyl.toml reports its errors
             names |= self.config.github.secret_variables
         return {name: self.environ[name] for name in sorted(names) if self.environ.get(name)}
+
+    def secret_values(self) -> tuple[str, ...]:
+        """Return the values of the `secret_variables`, and the `stored_secrets`."""
+        return (*self.secret_variables.values(), *self.stored_secrets)
 
     def _workflow_secrets(self) -> set[str]:
         reference = self.environ.get("GITHUB_WORKFLOW_REF")

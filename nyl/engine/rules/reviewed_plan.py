@@ -137,7 +137,10 @@ def review_execution(
     if entry is None or entry.kind != kind:
         return _refuse("the unit is not in the plan")
     if entry.may_run:
-        if entry.inputs_digest is None or entry.inputs_digest != own_inputs(entry.preview.fingerprint_values):
+        previewed = entry.preview.fingerprint_values
+        # A plan file omits the values that contain a secret.
+        values = None if previewed is None else {**(references or {}), **previewed}
+        if entry.inputs_digest is None or entry.inputs_digest != own_inputs(values):
             return _refuse("its own inputs changed after the plan")
         return _below(_previewed_ceiling(entry, references or {}) if reports_digest else None)
     if entry.action not in (Action.EXECUTE, Action.AWAIT_APPROVAL):

@@ -97,6 +97,8 @@ class RunFacts(Struct, frozen=True):
     """None if the invocation has no approvals."""
     reapply: Data = {}
     """Who forced units with --reapply, and why."""
+    secret_values: Callable[[], Collection[str]] = tuple
+    """Returns the GitHub secrets that receipts locate in their outputs."""
 
     @classmethod
     def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
@@ -260,6 +262,9 @@ def receipt_checkpoint(
 ) -> Checkpoint:
     """Return a successful execution's checkpoint. Sensitive outputs are never recorded."""
     declared = unit.rendered.outputs
+    outputs = {
+        name: value for name, value in outcome.outputs.items() if name in declared and not declared[name].sensitive
+    }
     receipt = Receipt(
         execution_key=document.execution_key,
         behavior_version=unit.driver.behavior_version,
@@ -270,13 +275,15 @@ def receipt_checkpoint(
         nyl_version=nyl.__version__,
         versions=outcome.versions,
         provenance=document.provenance,
-        outputs={
-            name: value for name, value in outcome.outputs.items() if name in declared and not declared[name].sensitive
-        },
+        outputs=outputs,
         artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
         approval=approval,
         dependency_runs=document.inputs.dependency_runs,
     )
+    if outputs and (secrets := facts.secret_values()):
+        from nyl.core.masking import secret_ranges
+
+        receipt = replace(receipt, secret_ranges=secret_ranges(outputs, secrets))
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
     return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)

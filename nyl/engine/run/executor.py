@@ -299,14 +299,15 @@ class UnitExecutor(Struct, frozen=True):
     ) -> UnitContext:
         workspace, secret = self.invocation.workspace, self.invocation.workspace.secret_variables
         passed = {name: value for name, value in admitted.variables.items() if workspace.environ.get(name) == value}
+        received = (passed[name] for name in secret if name in passed)
         return UnitContext(
             checkout=checkouts[MAIN],
             checkouts={name: path for name, path in checkouts.items() if name != MAIN},
             temporary=temporary,
             variables=admitted.variables,
             secrets=admitted.secrets,
-            masker=tool_masker(admitted.secret_values, passed, secret, [self.environment, unit]),
-            runner_values=RunnerValues(passed, workspace.config.public_variables, [self.environment], secret),
+            masker=tool_masker(admitted.secret_values, passed, workspace.secret_values(), [self.environment, unit]),
+            runner_values=RunnerValues(passed, workspace.config.public_variables, [self.environment], received),
             secret_variables=secret,
             sink=sink,
             cancellation=workspace.cancellation,
@@ -372,7 +373,7 @@ class Fingerprints(Struct):
     environ: Mapping[str, str]
     cancellation: CancellationToken
     _known: dict[tuple[str, str], str] = {}
-    secret_variables: Mapping[str, str] = {}
+    secret_values: Callable[[], Iterable[str]] = tuple
 
     def __call__(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
         """Return the digest of the fingerprint's output. Raises NYL-FINGERPRINT-FAILED."""
@@ -399,7 +400,7 @@ class Fingerprints(Struct):
                 temporary,
                 admitted.variables,
                 checkouts,
-                tool_masker(admitted.secret_values, admitted.variables, self.secret_variables, [unit.name]),
+                tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name]),
                 cancellation=self.cancellation,
                 revision=place.contents[MAIN].commit,
                 roots=roots,

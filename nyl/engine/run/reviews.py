@@ -396,6 +396,6 @@ def _key_inputs(
 
     workspace = invocation.workspace
     fingerprints = Fingerprints(
-        prepared.name, slots, place, workspace.environ, workspace.cancellation, known, workspace.secret_variables
+        prepared.name, slots, place, workspace.environ, workspace.cancellation, known, workspace.secret_values
     )
     return KeyInputs(prepared.contents, prepared.inputs, fingerprints)

@@ -262,6 +262,8 @@ class Receipt(Document, frozen=True):
     """Set if the resources may be partly destroyed. Such a receipt never becomes current again."""
     dependency_runs: Mapping[str, str] | None = None
     """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier releases."""
+    secret_ranges: Mapping[str, tuple[tuple[int, int], ...]] = {}
+    """Output name -> the start and end of each GitHub secret in its canonical JSON, for jobs that lack the secret."""
 
 
 class Work(StrEnum):
