@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from nyl.report.markdown.budget import MarkdownContext
 
 _NO_VARIABLES: Mapping[str, str] = MappingProxyType({})
+_ACTION_COMMAND = "NYL_ACTION_COMMAND"
+"""Set for the command that the Action runs, whose log and annotations are read on GitHub."""
 _USER_FIXABLE = frozenset(
     {
         errno.EACCES,
@@ -131,6 +133,9 @@ def emit(
     context for Markdown reports, and the values that report files hide: the `secrets`, and the `TF_VAR_*`
     variables that are not `public_variables`.
     """
+    if _ACTION_COMMAND in environ:
+        received = with_workflow_fixes(replace(report, diagnostics=tuple(received)), environ).diagnostics
+        report = with_workflow_fixes(report, environ)
     for target in targets:
         report = _write_target(report, target, environ, public_variables, secrets)
     qualified = len(report.environments) > 1
@@ -211,6 +216,18 @@ def summary_in(environ: Mapping[str, str], report: Report) -> str:
     from nyl.report.markdown.comment import markdown_text
 
     return markdown_text(report, _context(environ), SUMMARY_LIMIT)
+
+
+def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
+    """Refer to workflows in a report's diagnostics, because a job's command line uses files on its runner."""
+    if not report.all_diagnostics:
+        return report
+    from nyl.report.markdown.workflow_hints import for_workflows
+
+    worded = for_workflows(report, _context(environ))
+    pairs = zip(report.environments, worded.environments, strict=True)
+    sections = tuple(replace(section, diagnostics=other.diagnostics) for section, other in pairs)
+    return replace(report, environments=sections, diagnostics=worded.diagnostics)
 
 
 def approve_workflow_url(environ: Mapping[str, str]) -> str:

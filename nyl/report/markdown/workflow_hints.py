@@ -40,7 +40,9 @@ _OPERATIONS = {
 _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 _PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
 _APPROVING = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
-_SCOPING = frozenset({"unit", "leaving", "plan", "shown"})
+_JOB_FILES = ("plan", "shown")
+"""The options whose files are deleted when the job ends."""
+_SCOPING = frozenset({"unit", "leaving", *_JOB_FILES})
 """The generated workflows need none of these, because they limit every unit to what a person has seen."""
 
 
@@ -169,7 +171,7 @@ def _action_step(line: CommandLine) -> str:
     """Describe a step for a command that no generated workflow runs."""
     inputs = {"command": line.name, "environment": line.environment, "path": "".join(line.values("path"))}
     listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
-    arguments = [_argument(option, value) for option, value in line.options if option != "path"]
+    arguments = [_argument(option, value) for option, value in line.options if option not in ("path", *_JOB_FILES)]
     if arguments:
         listed += f" and one line of `args` for each of {', '.join(map(code, arguments))}"
     return f"a workflow that uses the nyl action with {listed}"
