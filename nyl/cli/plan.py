@@ -162,7 +162,7 @@ def _explain_missing_states(workspace: "Workspace", report: "Report", base: str)
 
     if all(problem.code is not Code.STATE_MISSING for problem in report.all_diagnostics):
         return report
-    from nyl.cli.action.workflows import with_added_environments
+    from nyl.cli.action.new_environments import with_added_environments
 
     return with_added_environments(workspace, report, base)
 
@@ -181,7 +181,7 @@ def _report(request: "PlanRequest", base: str | None, targets: "Sequence[Target]
     report = plan(workspace, replace(request, source=source, base_branch=proposal.branch if proposal else None))
     if len(report.environments) < 2 or all(target.form is TargetForm.JSON for target in targets):
         return report
-    from nyl.cli.action.stages import stage_order
+    from nyl.cli.action.stage_rules import stage_order
 
     return replace(report, stage_order=stage_order(workspace.worktree, report))
 

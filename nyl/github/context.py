@@ -71,6 +71,8 @@ class ActionsContext(Struct, frozen=True):
     """The users who started the run and this attempt."""
     pushed_commits: frozenset[str] = frozenset()
     """The commits that a push event adds to its ref."""
+    pushed_onto: str = ""
+    """The ref's commit before a push event, or '' if the push created the ref."""
 
     @property
     def run_url(self) -> str:
@@ -101,6 +103,7 @@ class ActionsContext(Struct, frozen=True):
             _text(payload, "head_commit", "message") or "",
             tuple(dict.fromkeys(filter(None, map(environ.get, ("GITHUB_ACTOR", "GITHUB_TRIGGERING_ACTOR"))))),
             _pushed_commits(payload),
+            _pushed_onto(payload) if event == PUSH else "",
         )
 
 
@@ -185,6 +188,11 @@ def _pushed_commits(payload: Mapping[str, Any]) -> frozenset[str]:
     if not isinstance(commits, list):
         return frozenset()
     return frozenset(filter(None, (_text(commit, "id") for commit in commits)))
+
+
+def _pushed_onto(payload: Mapping[str, Any]) -> str:
+    before = _text(payload, "before") or ""
+    return before if before.strip("0") else ""
 
 
 def _branch(ref: str | None) -> str | None:

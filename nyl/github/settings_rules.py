@@ -131,15 +131,15 @@ def branch_limit_problems(
             yield _problem(f"Other refs can deploy to {name} and read its secrets: {', '.join(others)}.", fix)
 
 
-def required_check_problems(repository: RepositoryFacts, sources: Sequence[Rules]) -> list[Diagnostic]:
-    """Check that a ruleset or the classic protection of the default branch requires the plan."""
+def required_check_problems(repository: RepositoryFacts, branch: str, sources: Sequence[Rules]) -> list[Diagnostic]:
+    """Check that a ruleset or the classic protection of a branch that deploys requires the plan."""
     rules, unread = _split(sources)
     if any(REQUIRED_CHECK in rule.checks for rule in rules):
         return []
     return unread or [
         _problem(
-            f"`{REQUIRED_CHECK}` is not a required check on {repository.default_branch}.",
-            f"add a ruleset for {repository.default_branch} at {repository.html_url}/settings/rules that requires the "
+            f"`{REQUIRED_CHECK}` is not a required check on {branch}.",
+            f"add a ruleset for {branch} at {repository.html_url}/settings/rules that requires the "
             f"status check `{REQUIRED_CHECK}`",
         )
     ]

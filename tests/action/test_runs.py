@@ -211,3 +211,20 @@ def test_the_runners_own_python_installs_nyl_but_no_package_that_replaces_a_lock
     )
     run = job.run_action(command="validate", python_version="system")
     assert (run.failed, run.step("python").outcome) == (False, "skipped"), run.text
+
+
+def test_annotations_suggest_no_file_of_the_runner(world: World, runner: Runners) -> None:
+    world.environment().unit("app", approval="manual").initialise()
+    job = runner(push(world.git("rev-parse", "HEAD")), is_warm=True)
+    plan = job.run_action(environment="dev").outputs["report"]
+    run = job.run_action(command="reconcile", environment="dev", plan_file=plan, approve_workflow="nyl-approve.yml")
+    assert any(
+        line.startswith("::") and "fix: " in line and "`nyl-approve` workflow" in line for line in run.text.split("\n")
+    )
+    assert plan not in run.text
+
+
+def test_skipping_every_environment_prints_a_notice(world: World, runner: Runners) -> None:
+    job = runner(push(world.environment().commit()), is_warm=True)
+    run = job.run_action(command="validate", skip_environments="dev")
+    assert "::notice title=nyl::Skipping dev. No environment is left to deploy." in run.text

@@ -156,6 +156,16 @@ def test_a_mistake_in_the_form_deploys_nothing(world, github, form, error):
     assert (error in github.log, github.gates) == (True, [])
 
 
+def test_the_merge_that_adds_an_environment_deploys_the_later_stages(world, github):
+    generate(world.environment("production").unit("a"), "production")
+    world.environment("staging").nyl("update", "github")
+    world.commit(push=False)
+
+    assert (github.merge(), github.gates, world.ran()) == (True, ["production"], ["a"]), github.log
+    assert "Skipped staging" in github.jobs[1].step("plan").summary
+    assert "refs/heads/nyl/staging/desired" not in world.refs()
+
+
 def test_a_promoted_environment_is_approved_on_its_own(promoting, github):
     generate(promoting, "dev", "production")
     github.dispatch("nyl-approve", environment="production")

@@ -5,12 +5,13 @@ from typing import Any
 
 import pytest
 
-from nyl.cli.action.stages import production_environments
+from nyl.cli.action.stage_rules import production_environments
 from nyl.project.github_settings import GitHubSettings
+from nyl.project.scaffold.workflow_templates import Usage, render_workflows
 from tests.support.process.processes import Invocation
 from tests.support.servers.github_faults import Fault, missing, read_only
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
-from tests.support.servers.github_settings import STATE_BRANCHES, environments, recommended_settings, rules
+from tests.support.servers.github_settings import STATE_BRANCHES, UNPROTECTED, environments, recommended_settings, rules
 from tests.support.worlds.world import World
 
 Check = Callable[..., Invocation]
@@ -67,6 +68,21 @@ def test_each_problem_is_reported(check: Check) -> None:
         f"Jobs cannot push to the state branch {STATE}, because ruleset 5 requires signed commits.",
         f"The state branch {STATE} can be force-pushed.",
     ]
+
+
+def test_a_release_branch_must_deploy_its_environment_and_require_the_plan(world: World, check: Check) -> None:
+    world.environment("production", source={"revision": "release"}, protectedRefs=["release"])
+    for path, content in render_workflows(GitHubSettings(), Usage(release_branches=("release",))).items():
+        world.write(path, content)
+    unprotected = {"rules/branches/release": [], "branches/release/protection": UNPROTECTED}
+    assert [each["message"] for each in check(unprotected, 2, "-o", "json").json["diagnostics"]] == [
+        "release cannot deploy to Production.",
+        "Other refs can deploy to Production and read its secrets: branch main.",
+        "`Plan` is not a required check on release.",
+    ]
+    patterns = {"total_count": 1, "branch_policies": [{"name": "release"}]}
+    required = recommended_settings()["rules/branches/main"]
+    check({"environments/Production/deployment-branch-policies": patterns, "rules/branches/release": required}, 0)
 
 
 def test_unprotected_and_missing_environments_are_reported(world: World, check: Check) -> None:

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from msgspec import Struct
 
+from nyl.cli.shared.output import Target, TargetForm
 from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -136,6 +137,15 @@ class ReportFiles(Struct, frozen=True):
         """Return the report paths in a dedicated directory."""
         return cls(folder / "report.json", folder / "report.md", folder / "summary.md")
 
+    @property
+    def targets(self) -> tuple[Target, ...]:
+        """The files with their formats."""
+        return (
+            Target(self.json, TargetForm.JSON),
+            Target(self.markdown, TargetForm.MARKDOWN),
+            Target(self.summary, TargetForm.SUMMARY),
+        )
+
 
 WRITING = (Operation.RECONCILE, Operation.TEARDOWN, Operation.VERIFY, Operation.ATTEST, Operation.PROMOTE)
 """Commands that may commit and therefore need an author."""
@@ -201,9 +211,7 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
         *([f"{revision_option}={inputs.revision}"] if inputs.revision else []),
         *([f"--reason={inputs.reason}"] if inputs.reason else []),
         *([f"--author={author}"] if author and not _has_author(inputs.arguments) else []),
-        f"--report=json:{files.json}",
-        f"--report=markdown:{files.markdown}",
-        f"--report=summary:{files.summary}",
+        *(f"--report={target.form}:{target.path}" for target in files.targets),
         *inputs.arguments,
         *(["--", inputs.path] if inputs.path else []),
     )

@@ -14,7 +14,15 @@ from msgspec import Struct
 from nyl.cli.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles, comment_key, planned_units
 from nyl.cli.action.pull_requests import outdated_results, step_targets
 from nyl.cli.action.session import api_client
-from nyl.cli.shared.output import SUMMARY_LIMIT, Form, approve_workflow_url, diagnose, emit, summary_in
+from nyl.cli.shared.output import (
+    SUMMARY_LIMIT,
+    Form,
+    approve_workflow_url,
+    diagnose,
+    emit,
+    summary_in,
+    with_workflow_fixes,
+)
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.cli.streams import write_out
 from nyl.core.codes import Code
@@ -98,12 +106,7 @@ def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surrou
     report = written_report(document) if document else WrittenReport()
     step = _StepReport(exit, report, _text(files.markdown) or bare, _text(files.summary) or bare)
     if inputs.operation is Operation.VALIDATE and exit is Exit.OK:
-        from nyl.cli.action.stages import merge_environments, project_stages, staged_environments
-
-        names = merge_environments(step.report.environments, around, inputs.release_branches)
-        staged = staged_environments(names or (), inputs)
-        stages = project_stages(inputs.stages, staged, around) if inputs.stages else None
-        step = replace(step, merge_environments=names, stages=stages)
+        step = _with_stages(inputs, step, around)
     if inputs.skip_superseded:
         step = _skip_if_superseded(inputs, step, around)
     if document and not step.superseded:
@@ -132,8 +135,9 @@ def publish(inputs: ActionInputs, files: ReportFiles, exit: Exit, around: Surrou
 def publish_refusal(error: NylError, environ: Mapping[str, str]) -> Exit:
     """Publish an error that prevented the command from starting, and return its exit code."""
     report = Report(ReportKind.OPERATION, diagnostics=error.diagnostics, operation="action-run")
+    report = with_workflow_fixes(report, environ)
     exit_code, markdown = emit(report, Form.TEXT), summary_in(environ, report)
-    step = _StepReport(exit_code, WrittenReport(diagnostics=error.diagnostics), markdown, markdown)
+    step = _StepReport(exit_code, WrittenReport(diagnostics=report.diagnostics), markdown, markdown)
     _annotate(step)
     _write_outputs(step, None, environ)
     _summarise(step.summary, environ)
@@ -234,6 +238,20 @@ def _read(file: Path) -> Document | None:
 
 def _text(file: Path) -> str:
     return file.read_text(encoding="utf-8") if file.is_file() else ""
+
+
+def _with_stages(inputs: ActionInputs, step: _StepReport, process: Surroundings) -> _StepReport:
+    from nyl.cli.action.stage_rules import staged_environments
+    from nyl.cli.action.stages import merge_environments, project_stages
+
+    names = merge_environments(step.report.environments, process, inputs.release_branches)
+    staged = staged_environments(names or (), inputs.skip_environments, inputs.require_environment)
+    if inputs.skip_environments:
+        text = f"Skipping {enumerated(inputs.skip_environments)}."
+        text += "" if staged else " No environment is left to deploy."
+        write_out(f"{workflow_command('notice', text, title='nyl')}\n")
+    stages = project_stages(inputs.stages, staged, process) if inputs.stages else None
+    return replace(step, merge_environments=names, stages=stages)
 
 
 def _skip_if_superseded(inputs: ActionInputs, step: _StepReport, process: Surroundings) -> _StepReport:

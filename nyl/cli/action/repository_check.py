@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from urllib.parse import urlsplit
 
-from nyl.cli.action.stages import production_environments, release_branch
+from nyl.cli.action.stage_rules import production_environments, release_branch
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.text import enumerated
@@ -56,7 +56,9 @@ def check_repository(workspace: Workspace, repository: str | None, server_url: s
         problems.append(rules.missing_features(facts))
     else:
         problems += _environment_problems(reader, facts, branches, production)
-        problems += rules.required_check_problems(facts, [rulesets, reader.classic_rules(facts.default_branch)])
+        for branch in dict.fromkeys((facts.default_branch, *filter(None, branches.values()))):
+            active = rulesets if branch == facts.default_branch else reader.ruleset_rules(branch)
+            problems += rules.required_check_problems(facts, branch, [active, reader.classic_rules(branch)])
         own = [state for state in states.values() if state.repository is None]
         problems += _state_problems(reader, facts, own, deploy_key=bool(settings.deploy_key))
     for environment, state in states.items():

@@ -20,6 +20,7 @@ from nyl.cli.action.inputs import (
 )
 from nyl.cli.action.publishing import publish, publish_refusal, step_exit
 from nyl.cli.action.session import open_workspace
+from nyl.cli.shared.output import Form, emit
 from nyl.cli.shared.surroundings import Surroundings, surroundings
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -40,6 +41,7 @@ def command() -> Exit:
         inputs = action_inputs(process.environ)
         _enter(inputs, process.environ)
         folder = _report_folder(process.environ)
+        has_state = _wait(inputs, process)
         inputs = _prepare(inputs, folder, process)
     except NylError as error:
         return publish_refusal(error, process.environ)
@@ -48,15 +50,26 @@ def command() -> Exit:
     files = ReportFiles.within(folder)
     if _is_superseded(inputs, process):
         return step_exit(inputs, publish(inputs, files, Exit.ERROR, process))
+    if not has_state and (skipped := _skip_new_environment(inputs, files, process)) is not None:
+        return step_exit(inputs, publish(inputs, files, skipped, process))
     _export_token(inputs)
     with _providers(inputs, process):
         exit_code = _run_command(command_line(inputs, files, _author(inputs, process)))
     return step_exit(inputs, publish(inputs, files, exit_code, process))
 
 
+def _wait(inputs: ActionInputs, process: Surroundings) -> bool:
+    """Wait for other runs. Return False if that finds no trace of the environment's state."""
+    if not inputs.wait_for_runs:
+        return True
+    from nyl.cli.action.stages import wait_for_runs
+
+    return wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process)
+
+
 def _prepare(inputs: ActionInputs, folder: Path, process: Surroundings) -> ActionInputs:
-    """Wait for other runs, and add the approvals and limits that follow from the inputs."""
-    if inputs.wait_for_runs or inputs.skip_superseded or inputs.skip_environments or inputs.require_environment:
+    """Check the stages, and add the approvals and limits that follow from the inputs."""
+    if inputs.require_stages_for or inputs.skip_superseded or inputs.skip_environments or inputs.require_environment:
         _check_stages(inputs, process)
     if inputs.operation is Operation.VALIDATE and not (inputs.stages or inputs.arguments):
         inputs = replace(inputs, stages=_settings(process).stages)
@@ -77,11 +90,9 @@ def _prepare(inputs: ActionInputs, folder: Path, process: Surroundings) -> Actio
 
 
 def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
-    """Wait for other runs, and raise NYL-ACTION-INPUT if the step would deploy out of order."""
+    """Raise NYL-ACTION-INPUT if the step would deploy out of order."""
     from nyl.cli.action import stages
 
-    if inputs.wait_for_runs:
-        stages.wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process)
     if inputs.require_stages_for:
         stages.check_earlier_stages(inputs.environments[0], inputs.require_stages_for, process)
     if inputs.skip_superseded:
@@ -97,6 +108,14 @@ def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
     from nyl.cli.action.stages import moved_branch_reason
 
     return moved_branch_reason(inputs, process) is not None
+
+
+def _skip_new_environment(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit | None:
+    """Write an empty plan if a deployment's push adds the environment, so that the later stages start."""
+    from nyl.cli.action.new_environments import skipped_plan
+
+    report = skipped_plan(inputs.environments[0], process) if inputs.skip_superseded else None
+    return None if report is None else emit(report, Form.TEXT, files.targets, environ=process.environ)
 
 
 def _settings(process: Surroundings) -> GitHubSettings:

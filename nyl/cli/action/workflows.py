@@ -1,19 +1,13 @@
-"""Find out what a project needs from the generated workflows, and report their update.
+"""Find out what a project needs from the generated workflows, and report their update."""
 
-A pull request that adds an environment also needs its state, which no deployment creates.
-"""
+from collections.abc import Iterator, Sequence
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
-
-from nyl.cli.action.stages import order_stages, release_branch, unknown_stage_names
+from nyl.cli.action.stage_rules import stages_of, unknown_stage_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, NylErrors, Severity
-from nyl.core.sentences import Phrase, Sentence, command
-from nyl.core.structs import replace
+from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated, suggest
 from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.validation import ProjectCheck
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.local_refs import known_default_branch
@@ -22,7 +16,7 @@ from nyl.project.github_settings import GitHubSettings
 from nyl.project.resources import Environment
 from nyl.project.scaffold.existing_workflows import generation_options
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, github_files, tool_warnings
-from nyl.project.scaffold.workflow_templates import Usage, has_header
+from nyl.project.scaffold.workflow_templates import Usage
 from nyl.project.scaffold.workflow_updates import Update, apply_update, plan_update, retired_pins
 from nyl.report.terminal import lines, one_line
 from nyl.units.driver import Capability
@@ -49,8 +43,9 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
     if problems:
         raise NylErrors(NylError(each.code, each.message, each.fix, location=each.location) for each in problems)
     units = [unit for selected in check.units.values() for unit in selected.values()]
+    merged = [name for name, environment in environments.items() if not environment.source.promotion_path]
     return Usage(
-        stages=max(1, len(_merge_stages(settings, environments, check))),
+        stages=max(1, len(stages_of(merged, settings.stages, environments, check.dependencies()))),
         promotes=bool(project.promotion_paths),
         verifies=any(Capability.VERIFY in unit.driver.capabilities(unit.rendered.spec) for unit in units),
         caches_providers=settings.cache_providers
@@ -80,8 +75,9 @@ def update_github(workspace: Workspace, action: str | None, *, check_only: bool,
         unit for environment in project.environments.values() for unit in project.render(environment).units.values()
     )
     warnings += tool_warnings(workspace.root, units, project.config.secrets)
-    warnings += _unfollowed_revisions(workspace)
-    warnings += _outdated_branches(workspace)
+    release_branches = _release_branches(workspace)
+    warnings += _unfollowed_revisions(workspace, release_branches)
+    warnings += _outdated_branches(workspace, release_branches)
     changes = [
         {"path": change.path, "change": change.verb, **({"diff": change.diff} if change.needs_review else {})}
         for change in update.changes
@@ -126,8 +122,8 @@ def _release_branches(workspace: Workspace) -> tuple[str, ...]:
     )
 
 
-def _unfollowed_revisions(workspace: Workspace) -> Iterator[Diagnostic]:
-    deploying = {*_release_branches(workspace), known_default_branch(workspace.repository), None}
+def _unfollowed_revisions(workspace: Workspace, release_branches: Sequence[str]) -> Iterator[Diagnostic]:
+    deploying = {*release_branches, known_default_branch(workspace.repository), None}
     for name, environment in workspace.worktree.environments.items():
         revision = environment.source.followed_name
         if revision in deploying or workspace.repository.resolve(str(revision)):
@@ -140,10 +136,10 @@ def _unfollowed_revisions(workspace: Workspace) -> Iterator[Diagnostic]:
         )
 
 
-def _outdated_branches(workspace: Workspace) -> Iterator[Diagnostic]:
+def _outdated_branches(workspace: Workspace, release_branches: Sequence[str]) -> Iterator[Diagnostic]:
     """Warn about each release branch whose own workflows, which GitHub runs for it, do not deploy from it."""
     repository = workspace.repository
-    for name in _release_branches(workspace):
+    for name in release_branches:
         tip = repository.resolve(f"refs/remotes/{remote_name(repository)}/{name}")
         if tip and name not in generation_options(github_files(workspace.tree_at(tip))).release_branches:
             yield Diagnostic(
@@ -152,78 +148,6 @@ def _outdated_branches(workspace: Workspace) -> Iterator[Diagnostic]:
                 f"merge these workflows into {name} too",
                 Severity.WARNING,
             )
-
-
-def with_added_environments(workspace: Workspace, report: Report, base: str) -> Report:
-    """Explain how to create the state of each environment that a pull request adds to commit `base`.
-
-    After the merge, a new state looks like a lost one, so its deployment fails and later stages do not start. The plan
-    therefore fails first if the generated workflows deploy an existing environment later.
-    """
-    project, existing = workspace.worktree, set[str]()
-    if not SourceRemote(workspace).has_commit(base):
-        return report
-    with suppress(NylError):  # the pull request may add the project
-        existing = set(workspace.project_at(base).environments)
-    may_rename = bool(existing - project.environments.keys())  # a state should not move before the merge
-    stages = [] if may_rename else _generated_stages(workspace)
-
-    def branch_of(name: str) -> str | None:
-        return release_branch(project.environments[name].source, _release_branches(workspace))
-
-    def explained(problem: Diagnostic) -> Diagnostic:
-        name = problem.environment
-        if problem.code is not Code.STATE_MISSING or name is None or name in existing:
-            return problem
-        later = [other for other in _deployed_later(name, stages, existing) if branch_of(other) == branch_of(name)]
-        return _missing_state(problem, name, later, project.config.github)
-
-    sections = (replace(each, diagnostics=tuple(map(explained, each.diagnostics))) for each in report.environments)
-    return replace(report, environments=tuple(sections))
-
-
-def _generated_stages(workspace: Workspace) -> list[list[str]]:
-    """Return the stages that `nyl-reconcile` deploys, or none if that workflow does not read them from nyl.toml."""
-    if not has_header(github_files(workspace.root).get(".github/workflows/nyl-reconcile.yml", b"")):
-        return []
-    project = workspace.worktree
-    check = ProjectCheck(project, workspace.project_folder, workspace.driver_of)
-    for environment in project.environments.values():
-        check.problems(environment)
-    return [] if check.cycle() else _merge_stages(project.config.github, project.environments, check)
-
-
-def _merge_stages(
-    settings: GitHubSettings, environments: Mapping[str, Environment], check: ProjectCheck
-) -> list[list[str]]:
-    """Return the stages that a merge deploys. `check` must have checked every environment."""
-    labels = {name: environment.labels for name, environment in environments.items()}
-    promoted = {name for name, environment in environments.items() if environment.source.promotion_path}
-    stages = order_stages(settings.stages, labels, check.dependencies())
-    return [merged for stage in stages if (merged := [name for name in stage if name not in promoted])]
-
-
-def _deployed_later(name: str, stages: Sequence[Sequence[str]], existing: Collection[str]) -> list[str]:
-    position = next((index for index, stage in enumerate(stages) if name in stage), len(stages))
-    return [other for stage in stages[position + 1 :] for other in stage if other in existing]
-
-
-def _missing_state(problem: Diagnostic, name: str, blocked: Sequence[str], settings: GitHubSettings) -> Diagnostic:
-    initialize = command("state init", name)
-    restore = f"; if {name} was deployed before, restore or move its state instead"
-    if blocked:
-        consequence = f"Until the state exists, a merge does not deploy {enumerated(blocked)}."
-        problem = replace(problem, message=f"{problem.message} {consequence}")
-    if settings.deploy_key:  # only workflows can push the state, so an error could not be fixed before the merge
-        steps = Sentence("after the merge, run ", initialize, ", then ", command("reconcile", name))
-        return replace(problem, fix=Sentence(steps, restore))
-    # `nyl-operate` runs on the default branch, which does not declare the environment yet.
-    in_clone = Phrase(Sentence(initialize), in_workflow=str(initialize))
-    problem = replace(problem, fix=Sentence("run ", in_clone, " on the pull request's branch"))
-    if not blocked:
-        return replace(problem, fix=Sentence(problem.fix, restore))
-    update = Sentence(", run ", command("update github"), ", and push its changes or re-run this job")
-    return replace(problem, fix=Sentence(problem.fix, update, restore), severity=Severity.ERROR)
 
 
 def _runs_unmerged_code(environment: Environment) -> bool:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.cli.action.stages import order_stages
+from nyl.cli.action.stage_rules import order_stages
 
 LABELS = {"dev": {}, "eu": {"stage": "prod"}, "prod-us": {}, "staging": {}}
 

@@ -104,20 +104,18 @@ def comment_of(world: World, *environments: str, exits: int) -> str:
     return file.read_text()
 
 
-def test_a_new_environment_in_an_earlier_stage_fails_the_plan_until_its_fix_is_followed(tmp_path: Path) -> None:
+def test_the_plan_of_a_new_environment_has_a_fix_that_works_on_its_branch(tmp_path: Path) -> None:
     world = with_workflows(World(tmp_path)).environment().environment("prod").unit("app").initialise("dev", "prod")
     branch, outside_actions = world.root, dict(world.environ)
     opened(world, *trial_merge(world.environment("staging")))
-    comment = comment_of(world, "dev", "staging", "prod", exits=1)
-    assert "a merge does not deploy prod" in comment
+    comment = comment_of(world, "dev", "staging", "prod", exits=0)
     [fix] = re.findall("Fix: .*", comment)
     commands = re.findall("`nyl ([^`]+)`", fix)
-    assert commands == ["state init -e staging", "update github"]
+    assert commands == ["state init -e staging"]
 
     in_actions, world.environ = world.environ, outside_actions
     for command in commands:
         world.nyl(*command.split(), cwd=branch)
-    assert "stage-3" in (branch / ".github/workflows/nyl-reconcile.yml").read_text()
     world.environ = in_actions
     assert "NYL-STATE-MISSING" not in comment_of(world, "staging", exits=0)
 
@@ -125,16 +123,15 @@ def test_a_new_environment_in_an_earlier_stage_fails_the_plan_until_its_fix_is_f
 @pytest.mark.parametrize(
     ("case", "fix"),
     [
-        ("last stage", "`nyl state init -e staging` on the pull request's branch"),
         ("own workflows", "`nyl state init -e staging` on the pull request's branch"),
         ("rename", "restore or move its state"),
         ("deploy key", "after the merge, run the [`nyl-operate`]"),
         ("lost state", "if it was deployed before, restore its state branches"),
     ],
 )
-def test_any_other_missing_state_is_only_a_warning(tmp_path: Path, case: str, fix: str) -> None:
+def test_a_missing_state_is_a_warning_with_a_fix_for_its_case(tmp_path: Path, case: str, fix: str) -> None:
     world = World(tmp_path).environment().environment("prod")
-    settings = {"last stage": 'stages = ["dev prod"]', "deploy key": 'deploy_key = "KEY"'}
+    settings = {"deploy key": 'deploy_key = "KEY"'}
     world.write("nyl.toml", f"[github]\n{settings.get(case, '')}\n")
     if case != "own workflows":
         with_workflows(world)
@@ -145,6 +142,20 @@ def test_any_other_missing_state_is_only_a_warning(tmp_path: Path, case: str, fi
         world.remove("environments/dev.yaml")
     opened(world, *trial_merge(world.environment("staging")))
     assert fix in comment_of(world, "staging", exits=0)
+
+
+def test_an_environment_that_a_release_branch_adds_is_planned_from_its_pull_request(tmp_path: Path) -> None:
+    source = {"source": {"revision": "release"}, "protectedRefs": ["release"]}
+    world = World(tmp_path).environment("prod", **source).unit("app")
+    world.commit()
+    world.git("push", "-q", "origin", "main:release")
+    head, merge = trial_merge(world.environment("staging", **source))
+    request = pull_request(head={"sha": head, "repo": {"full_name": "acme/shop"}})
+    request["base"]["ref"] = "release"
+    run_of(world, "pull_request", {"pull_request": request}, GITHUB_SHA=merge)
+    planned = world.plan("--preview", "-e", "staging").environment("staging")
+    assert (planned["source"], planned["units"]["app"]["action"]) == (merge, "execute")
+    assert "`nyl state init -e staging` on the pull request's branch" in planned["diagnostics"][0]["fix"]
 
 
 def test_a_missing_program_names_the_setup_action_once(tmp_path: Path) -> None:

@@ -20,10 +20,10 @@ class Event:
     repository: str = REPOSITORY
 
 
-def push(sha: str, ref: str = "refs/heads/main", earlier: Sequence[str] = ()) -> Event:
-    """A push of a branch or of another ref. It adds the `earlier` commits and `sha`."""
+def push(sha: str, ref: str = "refs/heads/main", earlier: Sequence[str] = (), before: str = "0" * 40) -> Event:
+    """A push of a branch or of another ref. It adds the `earlier` commits and `sha` to the commit `before`."""
     commits = [{"id": commit} for commit in (*earlier, sha)]
-    payload = {"ref": ref, "after": sha, "commits": commits, "repository": _repository(REPOSITORY)}
+    payload = {"ref": ref, "before": before, "after": sha, "commits": commits, "repository": _repository(REPOSITORY)}
     return Event("push", sha, ref, payload)
 
 

@@ -44,10 +44,11 @@ class Hosting:
 
     def merge(self, into: str = "main") -> bool:
         """Push the checked-out commit, which closes its pull request, and deploy it. Return whether the run passed."""
+        before = self.world.git("ls-remote", "origin", f"refs/heads/{into}").partition("\t")[0]
         self.world.git("push", "origin", f"HEAD:{into}")
         for request in self.api.pulls:
             request.state = "closed"
-        event = push(self.world.git("rev-parse", "HEAD"), f"refs/heads/{into}")
+        event = push(self.world.git("rev-parse", "HEAD"), f"refs/heads/{into}", before=before)
         return self._run(event, lambda run: run.trigger("nyl-reconcile", "push", into))
 
     def dispatch(self, workflow: str, branch: str = "main", **form: str) -> bool:

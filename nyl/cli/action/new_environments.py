@@ -1,0 +1,81 @@
+"""Keep an environment that a merge adds from blocking the later stages.
+
+Only `nyl state init` creates a state, and a state that was never created looks like one whose branches were deleted.
+The push that adds the Environment is the only evidence that it is new, so only that push's run may skip it.
+"""
+
+from contextlib import suppress
+
+from nyl.cli.action.session import open_workspace
+from nyl.cli.shared.surroundings import Surroundings
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.states import States
+from nyl.engine.prepare.workspace import Workspace
+from nyl.github.context import ActionsContext
+from nyl.project.github_settings import GitHubSettings
+
+
+def skipped_plan(name: str, process: Surroundings) -> Report | None:
+    """Return an empty plan if this run's push adds the environment, which must have no trace of a state."""
+    with suppress(NylError):  # the plan reports it
+        context = ActionsContext.from_environ(process.environ)
+        # Before a re-run, the state may have been created and lost.
+        if context and context.attempt == 1 and _is_added(open_workspace(process), name, context.pushed_onto):
+            message = f"Skipped {name}, because this merge adds it and it has no state. Later merges will stop at it."
+            warning = Diagnostic(Code.STATE_MISSING, message, _deployment_steps(name), Severity.WARNING, name)
+            return Report(ReportKind.PLAN, (EnvironmentReport(name, diagnostics=(warning,)),))
+    return None
+
+
+def with_added_environments(workspace: Workspace, report: Report, base: str) -> Report:
+    """Explain how to create the state of each environment that a pull request adds to commit `base`."""
+    existing = set[str]()
+    if not SourceRemote(workspace).has_commit(base):
+        return report
+    with suppress(NylError):  # the pull request may add the project
+        existing = set(workspace.project_at(base).environments)
+
+    def explained(problem: Diagnostic) -> Diagnostic:
+        name = problem.environment
+        if problem.code is not Code.STATE_MISSING or name is None or name in existing:
+            return problem
+        return replace(problem, fix=_pull_request_steps(name, workspace.worktree.config.github))
+
+    sections = (replace(each, diagnostics=tuple(map(explained, each.diagnostics))) for each in report.environments)
+    return replace(report, environments=tuple(sections))
+
+
+def _is_added(workspace: Workspace, name: str, base: str) -> bool:
+    """Return whether an environment is new since commit `base`. Raises the errors of that commit's project.
+
+    It may instead be the new name of a removed environment, unless that one's state has no units.
+    """
+    if not base or not SourceRemote(workspace).has_commit(base):
+        return False
+    before, states = workspace.project_at(base).environments, States(workspace)
+    if name in before:
+        return False
+    removed = [environment for each, environment in before.items() if each not in workspace.worktree.environments]
+    return not any(isinstance(read, NylError) or read[1].desired for read in states.read_all(removed).values())
+
+
+def _pull_request_steps(name: str, settings: GitHubSettings) -> Sentence:
+    if settings.deploy_key:  # only workflows can push the state
+        return Sentence("after the merge, ", _deployment_steps(name))
+    # `nyl-operate` runs on the base branch, which does not declare the environment yet.
+    initialize = command("state init", name)
+    in_clone = Phrase(Sentence(initialize), in_workflow=str(initialize))
+    return Sentence("run ", in_clone, " on the pull request's branch", _unless_deployed(name))
+
+
+def _deployment_steps(name: str) -> Sentence:
+    return Sentence("run ", command("state init", name), ", then ", command("reconcile", name), _unless_deployed(name))
+
+
+def _unless_deployed(name: str) -> str:
+    return f"; if {name} was deployed before, restore or move its state instead"

@@ -1,0 +1,178 @@
+"""Decide which environments a branch deploys, and in which order.
+
+The environments are divided into consecutive stages. `nyl.cli.action.stages` reads the facts for these rules.
+"""
+
+from collections.abc import Collection, Mapping, Sequence, Set
+from fnmatch import fnmatchcase
+from itertools import takewhile
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.exits import Exit
+from nyl.core.sentences import Sentence, command
+from nyl.core.text import enumerated, suggest
+from nyl.engine.model.references import cycle_of, dependency_order
+from nyl.engine.model.results import Report
+from nyl.project.github_settings import GitHubSettings
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import Environment, EnvironmentSource
+
+_OTHERS = "*"
+
+
+def release_branch(source: EnvironmentSource, release_branches: Collection[str]) -> str | None:
+    """Return the release branch that deploys an environment, or None for the default branch."""
+    return source.followed_name if source.followed_name in release_branches else None
+
+
+def deployed_by(
+    branch: str | None, environments: Mapping[str, Environment], release_branches: Collection[str]
+) -> list[str]:
+    """Return the environments that a push to a release branch deploys, or for None, to the default branch."""
+    return [
+        name
+        for name, each in environments.items()
+        if not each.source.promotion_path and release_branch(each.source, release_branches) == branch
+    ]
+
+
+def staged_environments(merged: Collection[str], skipped: Collection[str], required: str) -> list[str]:
+    """Return the environments that a run goes through. A promoted one has no stage, so it is the only one."""
+    if required and required not in merged:
+        return [required]
+    return [name for name in merged if name not in skipped]
+
+
+def check_selection(
+    environments: Mapping[str, Environment],
+    skipped: Collection[str],
+    required: str,
+    branch: str | None,
+    release_branches: Collection[str],
+) -> None:
+    """Raise NYL-ACTION-INPUT unless the skipped environments exist, and `branch` can deploy the required one."""
+    for name in filter(None, (*skipped, required)):
+        if name not in environments:
+            fix = suggest(name, environments, "environment")
+            raise NylError(Code.ACTION_INPUT, f"Unknown environment {name}.", fix)
+    if not required:
+        return
+    if required in skipped:
+        raise NylError(Code.ACTION_INPUT, f"Cannot both approve and skip {required}.", "remove it from `skip`")
+    deploying = release_branch(environments[required].source, release_branches)
+    if deploying != branch:
+        where = f"the branch {deploying}" if deploying else "the default branch"
+        fix = f"start the workflow again, and choose {where} under `Use workflow from`"
+        raise NylError(Code.ACTION_INPUT, f"Only {where} deploys {required}.", fix)
+
+
+def stages_of(
+    names: Collection[str],
+    lines: Sequence[str],
+    environments: Mapping[str, Environment],
+    producers: Mapping[str, Set[str]],
+) -> list[list[str]]:
+    """Order all environments, and return the stages that contain one of `names`, without the other environments."""
+    stages = order_stages(lines, {name: each.labels for name, each in environments.items()}, producers)
+    return [selected for stage in stages if (selected := [name for name in stage if name in names])]
+
+
+def earlier_environments(environment: str, stages: Sequence[Sequence[str]]) -> list[str]:
+    """Return the environments of the stages before this environment's."""
+    return [name for stage in takewhile(lambda stage: environment not in stage, stages) for name in stage]
+
+
+def check_passed(environment: str, unit: str, status: Report) -> None:
+    """Raise NYL-ACTION-INPUT if a unit has changes, and another environment in `status` has not deployed them.
+
+    `unit` may be `*`. A unit whose inputs are unchanged carries no new work.
+    """
+    sections = {section.environment: section for section in status.environments}
+    rows = sections.pop(environment).units
+    changed = [row.unit for row in rows if row.receipt != "current" and unit in (_OTHERS, row.unit)]
+    behind = [name for name, section in sections.items() if section.exit is not Exit.OK]
+    if changed and behind:
+        raise NylError(
+            Code.ACTION_INPUT,
+            f"This would deploy changes to {enumerated(changed)} in {environment}, although {enumerated(behind)} "
+            "has not deployed this commit successfully.",
+            Sentence(
+                "run ", command("reconcile", behind[0]), " first; to bypass the earlier stages, set its input `skip`"
+            ),
+            environment=environment,
+        )
+
+
+def stage_order(project: Project, report: Report) -> tuple[str, ...]:
+    """Order a plan's environments by stage. Unless nyl.toml sets the stages, PromotionPaths order them too."""
+    settings, environments = project.config.github, project.environments
+    producers = {name: set[str]() for name in environments}
+    for section in report.environments:
+        foreign = (node.partition("/")[0] for node in (section.graph.nodes if section.graph else ()) if "/" in node)
+        producers[section.environment] = environments.keys() & foreign
+    for path in project.promotion_paths.values() if settings.stages == GitHubSettings().stages else ():
+        if {path.from_environment, path.to_environment} <= producers.keys():
+            extended = producers | {path.to_environment: producers[path.to_environment] | {path.from_environment}}
+            producers = producers if cycle_of(extended) else extended
+    stages = stages_of(environments, settings.stages, environments, producers)
+    return tuple(name for stage in stages for name in stage)
+
+
+def order_stages(
+    lines: Sequence[str], labels: Mapping[str, Mapping[str, str]], producers: Mapping[str, Set[str]]
+) -> list[list[str]]:
+    """Order environments by the last line that matches them, and always after their producers.
+
+    An unlisted environment takes the position of `*`, or else the last one, unless a consumer needs it earlier.
+    A listed environment never moves forward; its consumers wait for it instead.
+    """
+    patterns = [_words(line) for line in lines]
+    others = next((index for index, words in enumerate(patterns) if _OTHERS in words), len(patterns))
+    order = dependency_order(producers)
+    rank: dict[str, int] = {}
+    for name in reversed(order):
+        listed = [
+            index for index, words in enumerate(patterns) if any(_matches(word, name, labels[name]) for word in words)
+        ]
+        consumers = [rank[consumer] for consumer in rank if name in producers[consumer]]
+        rank[name] = listed[-1] if listed else min([others, *consumers])
+    positions: dict[str, tuple[int, int]] = {}
+    for name in order:
+        earlier = (positions[producer] for producer in producers[name])
+        positions[name] = max([(rank[name], 0), *((line, depth + 1) for line, depth in earlier)])
+    return [[name for name in order if positions[name] == position] for position in sorted(set(positions.values()))]
+
+
+def unknown_stage_names(lines: Sequence[str], environments: Collection[str]) -> list[str]:
+    """Return the literal names that match no environment.
+
+    The default stages list alternative spellings. Those are accepted wherever a stage has more than one entry.
+    """
+    defaults = {word for line in GitHubSettings().stages for word in _words(line)}
+    names = (word for words in map(_words, lines) for word in words if len(words) == 1 or word not in defaults)
+    return [name for name in dict.fromkeys(names) if name not in environments and set(name).isdisjoint("*?[=")]
+
+
+def production_environments(settings: GitHubSettings, labels: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return the environments of the last configured stage, and those that are named or labelled as production."""
+
+    def listed(name: str, lines: Sequence[str]) -> bool:
+        return any(_matches(word, name, labels[name]) for line in lines for word in _words(line))
+
+    last = settings.stages[-1]
+    return [
+        name
+        for name in sorted(labels)
+        if listed(name, [last, GitHubSettings().stages[-1]])
+        or (_OTHERS in _words(last) and not listed(name, settings.stages))
+    ]
+
+
+def _words(line: str) -> list[str]:
+    return line.partition("#")[0].replace(",", " ").split()
+
+
+def _matches(pattern: str, name: str, labels: Mapping[str, str]) -> bool:
+    key, separator, value = pattern.partition("=")
+    return labels.get(key) == value if separator else pattern != _OTHERS and fnmatchcase(name, pattern)

@@ -1,0 +1,44 @@
+"""Which deployments skip an environment without a state."""
+
+import pytest
+
+from tests.action.conftest import Runners
+from tests.support.actions.events import push, workflow_dispatch
+from tests.support.worlds.world import World
+
+DEPLOYMENT = {"environment": "staging", "wait_for_runs": "1m", "skip_superseded": "true"}
+
+
+@pytest.mark.parametrize(
+    ("case", "is_skipped"),
+    [
+        ("added", True),
+        ("added while an empty environment is removed", True),
+        ("renamed", False),
+        ("declared before", False),
+        ("half of the state is left", False),
+        ("re-run", False),
+        ("manual run", False),
+    ],
+)
+def test_only_an_environment_that_the_push_adds_is_skipped(
+    world: World, runner: Runners, case: str, is_skipped: bool
+) -> None:
+    before = world.environment("old").unit("app").initialise("old").git("rev-parse", "HEAD")
+    if case == "renamed":
+        world.reconcile("-e", "old")
+    if case in ("renamed", "added while an empty environment is removed"):
+        world.remove("environments/old.yaml")
+    sha = world.environment("staging").commit()
+    if case == "declared before":
+        before, sha = sha, world.unit("other").commit()
+    if case == "half of the state is left":
+        world.nyl("state", "init", "-e", "staging")
+        world.git("push", "origin", ":nyl/staging/observed")
+    event = workflow_dispatch(sha) if case == "manual run" else push(sha, before=before)
+
+    run = runner(event, world.clone("job"), attempt=2 if case == "re-run" else 1, is_warm=True).run_action(**DEPLOYMENT)
+
+    assert (run.outputs.get("up-to-date") == "true", "Skipped staging" in run.text) == (is_skipped, is_skipped), (
+        run.text
+    )
