@@ -1,7 +1,8 @@
 """Reusable checkouts that are reset to a pristine state with minimal changes.
 
-Where inotify is available, it watches a checkout, so that a reset touches only the paths that changed. Otherwise, or if
-the events are not conclusive, a reset scans the whole checkout.
+A reset compares the checkout with the file metadata in Git's index, so a checkout that is used once needs no baseline of
+its own. From the second use, inotify watches it, so that a reset touches only the paths that changed. Without inotify, or
+if the events are not conclusive, a reset scans the whole checkout.
 """
 
 import os
@@ -12,7 +13,7 @@ import threading
 import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -23,19 +24,7 @@ from nyl.git.attributes import FilteredContents
 from nyl.git.partial_clones import fetch_files, lay_bare
 from nyl.git.process import Gateway, GitResult, command_failed
 from nyl.git.repository import Repository
-from nyl.git.worktree.scans import (
-    TICK_NS,
-    Clone,
-    GitDirectory,
-    Scan,
-    Stamp,
-    digest,
-    file_time,
-    list_paths,
-    remove,
-    scan,
-    unpack_scan,
-)
+from nyl.git.worktree.scans import Clone, GitDirectory, Stamp, index_stamps, next_file_time, remove, scan
 
 _MODIFY = 0x2
 _ATTRIB = 0x4
@@ -54,8 +43,8 @@ _WATCH_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
 _watch_counts: dict[int, int] = {}
 """The number of watched paths, by inotify descriptor."""
 
-_MANY_FOLDERS = 20
 _SCANNING = threading.Lock()
+"""Slots are reset concurrently. Serialising their scans limits peak memory."""
 
 _Target = tuple[str, tuple[str, ...] | None]
 
@@ -77,14 +66,14 @@ class CheckoutSlot:
         self._gateway = Gateway.from_environ(environ, objects_from.gateway.calls).without_user_config()
         self._lock = threading.Lock()
         self._target: _Target | None = None
-        self._scan = Scan({}, {}).packed()
-        self._attributes: dict[str, Stamp] = {}
+        self._finished_ns = 0
+        """When the checkout was handed over. A file that is not older can change without getting a new timestamp."""
         self._root_mode = 0
         self._watch: Watch | None = None
-        self._can_watch = False
         self._clones: tuple[Clone, ...] = ()
         self._metadata: dict[str, GitDirectory] = {}
         self._filtered: FilteredContents = {}
+        self._filtered_stamps: dict[str, Stamp] = {}
 
     def reset(
         self,
@@ -96,7 +85,7 @@ class CheckoutSlot:
         """Restore a pristine checkout of `commit`, limited to `paths` if given, and return its directory.
 
         `clones` lists the top-level repository, then the submodules to check out. Without `paths`, each gets a `.git`
-        directory. `filtered` replaces the stored contents of files, and removes the unavailable ones.
+        directory. `filtered` replaces the stored contents of files, except for the unavailable ones.
         An unchanged checkout starts no process. Raises NYL-SOURCE-MISSING for a missing commit or path, or
         NYL-GIT-FAILED if the directory cannot be cleaned or written.
         """
@@ -146,22 +135,22 @@ class CheckoutSlot:
             missing = self._clean_reported()
             if missing:
                 self._restore_files(missing)
-            elif missing is None and self._clean():
-                self._restore(target)
+            elif missing is None:
+                self._scan_and_watch()
             return
         elif self._target[1] is not None or target[1] is not None:
             self._clear_tree()
         else:
-            attributes = self._attributes
+            attributes = self._attributes()
             if self._clean_reported() is None:
-                self._clean()
+                with _SCANNING:
+                    self._clean(self._baseline())
         self._end_watch()
         self._check_out(target)
         self._target = target
-        self._write_filtered()
-        self._record_baseline()
+        self._finish()
         # Git does not rewrite an unchanged file whose attributes, such as `eol`, have changed.
-        if attributes not in (None, self._attributes):
+        if attributes is not None and attributes != self._attributes():
             self._target = None
             self._reset(target)
 
@@ -180,7 +169,7 @@ class CheckoutSlot:
         return missing
 
     def _restore_files(self, paths: Collection[str]) -> None:
-        """Check out single files. Their stamps become outdated, so a later scan restores them once more."""
+        """Check out single files. They are newer than the checkout, so a later scan restores them once more."""
         listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
         self._checked("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
         self._renew_metadata()
@@ -203,7 +192,6 @@ class CheckoutSlot:
         self._folder.mkdir(mode=0o700, parents=True)
         lay_bare(self._git_dir, self._objects_from.object_format, self._objects_from.common_dir / "objects")
         self._make_tree()
-        self._can_watch = can_watch(self._tree)
 
     def _clear_tree(self) -> None:
         remove(self._tree)
@@ -214,51 +202,55 @@ class CheckoutSlot:
         self._tree.mkdir()
         self._root_mode = self._tree.lstat().st_mode
 
-    def _clean(self) -> bool:
+    def _scan_and_watch(self) -> None:
+        self._end_watch()  # A directory may have been replaced with an equal one, which is not watched.
+        with _SCANNING:
+            baseline = self._baseline()
+            if self._clean(baseline):
+                self._restore()
+            if self._can_watch:
+                self._watch_tree(baseline)
+
+    def _clean(self, baseline: Mapping[str, Stamp]) -> bool:
         """Remove added and modified files, and return whether any files need to be restored."""
         if self._tree.lstat().st_mode != self._root_mode:
             self._tree.chmod(stat.S_IMODE(self._root_mode))
-        before, now = unpack_scan(self._scan), self._scan_tree()
-        known = before.stamps
-        for path in now.stamps:
-            if path not in known and ("/" not in path or posixpath.dirname(path) in known):
+        intact = 0
+        for path, stamp in scan(self._tree, skipped=self._metadata).stamps.items():
+            expected = baseline.get(path)
+            if expected is not None and expected.is_folder and stamp.is_folder:
+                intact += 1
+                if stamp.mode != self._root_mode:
+                    (self._tree / path).chmod(stat.S_IMODE(self._root_mode))
+            elif stamp.indexed == expected and stamp.changed < self._finished_ns:
+                intact += 1
+            elif "/" not in path or posixpath.dirname(path) in baseline:
                 self._remove(path)
-        is_missing = False
-        for path, stamp in known.items():
-            current = now.stamps.get(path)
-            if current == stamp and not self._differs(path, before):
-                continue
-            is_missing = True
-            if current is None:
-                continue
-            if current.is_folder and stamp.is_folder:
-                (self._tree / path).chmod(stat.S_IMODE(stamp.mode))
-            else:
-                self._remove(path)
-        if not is_missing and self._watch is not None:
-            self._end_watch()
-            self._watch_tree()  # A directory may have been replaced with an equal one, which is not watched.
-        return is_missing
+        return intact < len(baseline)
 
-    def _differs(self, path: str, before: Scan) -> bool:
-        """Compare the content of a file that was too recent at scan time for timestamps to reveal a change."""
-        known = before.fresh.get(path)
-        return known is not None and digest(self._tree / path) != known
+    def _baseline(self) -> dict[str, Stamp]:
+        """Return the stamps of the pristine checkout."""
+        stamps: dict[str, Stamp] = {}
+        is_empty = self._target is None or self._target[1] == ()
+        for path, repository in () if is_empty else self._repositories().items():
+            stamps |= index_stamps(self._git_dir_of(path) / "index", len(repository.null_oid) // 2, path)
+        return stamps | self._filtered_stamps
+
+    def _attributes(self) -> dict[str, Stamp]:
+        with _SCANNING:
+            return {path: stamp for path, stamp in self._baseline().items() if path.endswith(".gitattributes")}
 
     def _remove(self, path: str) -> None:
         if os.path.lexists(self._tree / path):
             remove(self._tree / path)
 
-    def _restore(self, target: _Target) -> None:
-        before = unpack_scan(self._scan).stamps.keys()
-        self._end_watch()
-        for path in ("", *(submodule.path for submodule in self._clones[1:])):
+    def _repositories(self) -> dict[str, Repository]:
+        return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._clones[1:]}
+
+    def _restore(self) -> None:
+        for path in self._repositories():
             self._checked(path, "checkout-index", "--all", "--force", "--index", "--quiet")
-        self._write_filtered()
-        self._record_baseline()
-        if unpack_scan(self._scan).stamps.keys() != before:
-            self._target = None
-            self._reset(target)
+        self._finish()
 
     def _check_out(self, target: _Target) -> None:
         commit, paths = target
@@ -282,16 +274,16 @@ class CheckoutSlot:
             self._checked(submodule.path, "read-tree", "-u", "--reset", f"{submodule.commit}^{{tree}}")
 
     def _write_filtered(self) -> None:
-        """Write or remove the filtered files, and hide them from `git status`."""
+        """Write the available filtered files. Hide all of them from `git status`, so that it does not open them."""
         by_repository: dict[str, list[str]] = {}
+        self._filtered_stamps = {}
         for path, content in self._filtered.items():
             file = self._tree / path
             if file.resolve() != self._tree.resolve() / path:
                 raise OSError(f"the path of {path} contains a symlink")
             if isinstance(content, bytes):
                 file.write_bytes(content)
-            else:
-                file.unlink()
+            self._filtered_stamps[path] = Stamp.of(file.lstat()).indexed
             parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
             submodule = max(parents, key=len, default="")
             by_repository.setdefault(submodule, []).append(path[len(submodule) :].lstrip("/"))
@@ -313,7 +305,7 @@ class CheckoutSlot:
     def _git(self, *arguments: str, stdin: bytes = b"", submodule: str = "") -> GitResult:
         tree = self._tree / submodule
         options = [f"--git-dir={self._git_dir_of(submodule)}", f"--work-tree={tree}", "-c", "core.bare=false"]
-        return self._gateway.run([*options, *arguments], tree, stdin)
+        return self._gateway.run([*options, "-c", "index.version=2", *arguments], tree, stdin)
 
     def _check_target_exists(self, target: _Target) -> None:
         """Raise NYL-SOURCE-MISSING if a missing commit or path caused the checkout to fail."""
@@ -334,19 +326,11 @@ class CheckoutSlot:
                 "correct the path, or commit the missing file or directory",
             )
 
-    def _record_baseline(self) -> None:
-        """Record the checkout's state. The watch starts before the scan so that no change is missed."""
+    def _finish(self) -> None:
+        """Complete the files that Git checked out."""
+        self._write_filtered()
         self._renew_metadata()
-        # Slots are created concurrently. Serialising their listings limits peak memory.
-        with _SCANNING:
-            folders = self._watch_tree() if self._can_watch else 0
-        if folders > _MANY_FOLDERS:
-            # Files older than one tick need no digest, and waiting is faster than hashing them.
-            self._objects_from.clock.sleep(TICK_NS / 1e9)
-        with _SCANNING:
-            found = self._scan_tree()
-            self._scan = found.packed()
-        self._attributes = {path: stamp for path, stamp in found.stamps.items() if path.endswith(".gitattributes")}
+        self._finished_ns = next_file_time(self._git_dir / "clock")
 
     def _renew_metadata(self) -> None:
         """Have the `.git` directories written again, with the current index."""
@@ -356,16 +340,15 @@ class CheckoutSlot:
             path = posixpath.join(clone.path, ".git")
             self._metadata[path] = GitDirectory(self._tree / path, clone, self._git_dir_of(clone.path) / "index")
 
-    def _watch_tree(self) -> int:
-        """Start the watch, and return the number of directories."""
-        paths = ["", *list_paths(str(self._tree))]
-        folders = list(filter(_is_folder, paths))
-        is_complete = len(paths) <= _spare_watches()
-        self._watch = _start_watch(self._tree, paths if is_complete else folders, is_complete=is_complete)
-        return len(folders)
+    @cached_property
+    def _can_watch(self) -> bool:
+        return can_watch(self._git_dir)
 
-    def _scan_tree(self) -> Scan:
-        return scan(self._tree, file_time(self._git_dir / "clock"), self._metadata)
+    def _watch_tree(self, baseline: Mapping[str, Stamp]) -> None:
+        paths = ["", *(f"{path}/" if stamp.is_folder else path for path, stamp in baseline.items())]
+        is_complete = len(paths) <= _spare_watches()
+        watched = paths if is_complete else list(filter(_is_folder, paths))
+        self._watch = _start_watch(self._tree, watched, is_complete=is_complete)
 
     def _end_watch(self) -> None:
         if self._watch is not None:

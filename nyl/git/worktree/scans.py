@@ -3,15 +3,18 @@
 import hashlib
 import json
 import os
+import posixpath
 import re
 import shutil
 import stat
+import struct
 import sys
+import time
 import zlib
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -24,7 +27,16 @@ TICK_NS = 20_000_000
 """Changes within one kernel clock tick can have identical timestamps."""
 
 _COARSE_TICK_NS = 2_100_000_000
-_COARSE = 1_000_000_000
+_SECOND_NS = 1_000_000_000
+_MILLISECOND_NS = 1_000_000
+
+_INDEX_HEADER = struct.Struct(">8sI")
+_INDEX_VERSION_2 = b"DIRC\0\0\0\2"
+_INDEX_ENTRY = struct.Struct(">4I4x2I8xI")
+"""The seconds and nanoseconds of an entry's ctime and mtime, then its inode, mode and size. See gitformat-index(5)."""
+_INDEX_FLAGS_SIZE = 2
+_UINT32 = 0xFFFFFFFF
+_GITLINK = 0o160000
 
 _NAMESPACES = ("refs/heads/", "refs/tags/", "refs/remotes/")
 _FETCHED = "refs/nyl-fetched/"
@@ -48,6 +60,18 @@ class Stamp(NamedTuple):
     modified: int = 0
     changed: int = 0
     inode: int = 0
+
+    @classmethod
+    def of(cls, metadata: os.stat_result) -> "Stamp":
+        """Return the stamp for the result of `lstat`."""
+        if stat.S_ISDIR(metadata.st_mode):
+            return cls(metadata.st_mode)
+        return cls(metadata.st_mode, metadata.st_size, metadata.st_mtime_ns, metadata.st_ctime_ns, metadata.st_ino)
+
+    @property
+    def indexed(self) -> "Stamp":
+        """The part that Git's index records. New permissions show in `changed`."""
+        return Stamp(stat.S_IFMT(self.mode), self.size & _UINT32, self.modified, self.changed, self.inode & _UINT32)
 
     @property
     def is_folder(self) -> bool:
@@ -80,25 +104,33 @@ class Clone(Struct, frozen=True):
     """A submodule's filtered files."""
 
 
-def scan(root: Path, now_ns: int, skipped: Collection[str] = ()) -> Scan:
-    """Scan `root` recursively, except the `skipped` relative paths. `now_ns` comes from `file_time`."""
+def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -> Scan:
+    """Scan `root` recursively, except the `skipped` relative paths. Pass `file_time` as `now_ns` for digests."""
     stamps: dict[str, Stamp] = {}
     _collect(str(root), "", stamps, skipped)
-    tick = _COARSE_TICK_NS if all(stamp.changed % _COARSE == 0 for stamp in stamps.values()) else TICK_NS
+    tick = _COARSE_TICK_NS if all(stamp.changed % _SECOND_NS == 0 for stamp in stamps.values()) else TICK_NS
     fresh = {path: digest(root / path) for path, stamp in stamps.items() if stamp.changed >= now_ns - tick}
     return Scan(stamps, fresh)
 
 
-def list_paths(folder: str, prefix: str = "") -> Iterator[str]:
-    """Yield the relative paths below a directory, without `.git`. Those of directories end with a slash."""
-    with os.scandir(folder) as entries:
-        found = [entry for entry in entries if entry.name != ".git"]
-    for entry in found:
-        if entry.is_dir(follow_symlinks=False):
-            yield f"{prefix}{entry.name}/"
-            yield from list_paths(entry.path, f"{prefix}{entry.name}/")
-        else:
-            yield prefix + entry.name
+def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
+    """Return `Stamp.indexed` of the files that Git checked out in `folder`, and their directories. Raises OSError."""
+    data = index.read_bytes()
+    if not data.startswith(_INDEX_VERSION_2):
+        raise OSError(f"{index} is not a version 2 index")
+    stamps: dict[str, Stamp] = {}
+    prefix, offset = posixpath.join(folder, ""), _INDEX_HEADER.size
+    for _ in range(_INDEX_HEADER.unpack_from(data)[1]):
+        ctime, ctime_ns, mtime, mtime_ns, inode, mode, size = _INDEX_ENTRY.unpack_from(data, offset)
+        start = offset + _INDEX_ENTRY.size + oid_size + _INDEX_FLAGS_SIZE
+        end = data.index(0, start)
+        offset += (end - offset + 8) // 8 * 8
+        path = prefix + os.fsdecode(data[start:end])
+        stamp = Stamp(stat.S_IFMT(mode), size, mtime * _SECOND_NS + mtime_ns, ctime * _SECOND_NS + ctime_ns, inode)
+        stamps[path] = Stamp(stat.S_IFDIR) if mode == _GITLINK else stamp
+        while (path := path.rpartition("/")[0]) and path not in stamps:
+            stamps[path] = Stamp(stat.S_IFDIR)
+    return stamps
 
 
 def unpack_scan(data: bytes) -> Scan:
@@ -114,6 +146,16 @@ def file_time(probe: Path) -> int:
     """Return the file system's current time in nanoseconds by writing the file `probe`."""
     probe.write_bytes(b"")
     return probe.stat().st_ctime_ns
+
+
+def next_file_time(probe: Path) -> int:
+    """Wait until `file_time` advances, and return it. Gives up after one tick if timestamps are coarser than that."""
+    start = file_time(probe)
+    for _ in range(TICK_NS // _MILLISECOND_NS):
+        if file_time(probe) > start:
+            break
+        time.sleep(_MILLISECOND_NS / _SECOND_NS)
+    return file_time(probe)
 
 
 def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
@@ -160,20 +202,17 @@ class GitDirectory:
         return True
 
     def _scan(self) -> Scan:
-        return scan(self._path, sys.maxsize)
+        return scan(self._path)
 
 
 def remove(path: Path) -> None:
     """Remove a path recursively, restoring permissions if necessary. Raises OSError."""
-    if stat.S_ISDIR(path.lstat().st_mode):
-        path.chmod(0o700)
-        shutil.rmtree(path, onerror=_force_remove)
-        return
+    delete = _remove_directory if stat.S_ISDIR(path.lstat().st_mode) else os.unlink
     try:
-        path.unlink()
+        delete(path)
     except PermissionError:
         path.parent.chmod(0o700)
-        path.unlink()
+        delete(path)
 
 
 def digest(path: Path) -> bytes:
@@ -209,14 +248,9 @@ def _collect(folder: str, prefix: str, stamps: dict[str, Stamp], skipped: Collec
             path = prefix + entry.name
             if path in skipped:
                 continue
-            metadata = entry.stat(follow_symlinks=False)
-            if stat.S_ISDIR(metadata.st_mode):
-                stamps[path] = Stamp(metadata.st_mode)
+            stamp = stamps[path] = Stamp.of(entry.stat(follow_symlinks=False))
+            if stamp.is_folder:
                 _collect(entry.path, path + "/", stamps, skipped)
-            else:
-                stamps[path] = Stamp(
-                    metadata.st_mode, metadata.st_size, metadata.st_mtime_ns, metadata.st_ctime_ns, metadata.st_ino
-                )
 
 
 def _open_directory(folder: str) -> "os._ScandirIterator[str]":
@@ -264,11 +298,17 @@ def _public_url(url: str) -> str:
     return re.sub(r"://[^/]*@", "://", url).partition("?")[0]
 
 
-def _force_remove(operation: Callable[..., Any], path: str, _: object) -> None:
-    # The parent may be read-only, or the directory itself unreadable.
-    Path(path).parent.chmod(0o700)
-    if Path(path).is_dir() and not Path(path).is_symlink():
-        Path(path).chmod(0o700)
-        shutil.rmtree(path)
-    else:
-        Path(path).unlink()
+def _remove_directory(path: Path | str, parent: int | None = None) -> None:
+    """Remove a directory without following links. `shutil.rmtree` needs a quarter more CPU."""
+    with suppress(PermissionError):  # An empty directory of another user can still be removed.
+        os.chmod(path, 0o700, dir_fd=parent)
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        for entry in list(os.scandir(descriptor)):
+            if entry.is_dir(follow_symlinks=False):
+                _remove_directory(entry.name, descriptor)
+            else:
+                os.unlink(entry.name, dir_fd=descriptor)
+    finally:
+        os.close(descriptor)
+    os.rmdir(path, dir_fd=parent)

@@ -148,27 +148,38 @@ _DAMAGE = [
 ]
 
 
+@pytest.mark.parametrize("is_watched", [False, True])
 @pytest.mark.parametrize("damage", _DAMAGE)
 def test_all_changes_of_a_unit_are_undone_with_one_process(
-    checkouts: Checkouts, damage: Callable[[Path], None]
+    checkouts: Checkouts, damage: Callable[[Path], None], is_watched: bool
 ) -> None:
+    if is_watched:
+        assert checkouts.is_fresh()
     damage(checkouts.tree)
     assert checkouts.is_fresh()
     assert checkouts.processes == 1
 
 
-@pytest.mark.parametrize("damage", _DAMAGE)
-def test_corruption_is_detected_without_notifications(checkouts: Checkouts, damage: Callable[[Path], None]) -> None:
-    checkouts.slot._end_watch()
-    checkouts.slot._can_watch = False
-    damage(checkouts.tree)
+def test_a_checkout_that_is_used_once_is_neither_scanned_nor_watched(
+    checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("scan", "index_stamps", "_start_watch"):
+        monkeypatch.delattr(module, name)
+    checkouts.slot.close()
     assert checkouts.is_fresh()
+
+
+def test_a_file_as_recent_as_the_checkout_is_restored(checkouts: Checkouts) -> None:
+    checkouts.slot._finished_ns = (checkouts.tree / "a" / "one").stat().st_ctime_ns
+    assert checkouts.is_fresh()
+    assert checkouts.processes == 1
 
 
 def test_changed_files_are_undone_without_a_scan(checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch) -> None:
     if not module.can_watch(checkouts.scene.folder):
         pytest.skip("the file system sends no events")
-    monkeypatch.setattr(module, "scan", lambda *_: pytest.fail("the checkout was scanned"))
+    assert checkouts.is_fresh()
+    monkeypatch.setattr(module, "scan", lambda *_, **__: pytest.fail("the checkout was scanned"))
     for damage in (_rewrite, _write_through_a_link_elsewhere, _replace_link, _hard_link, _rewrite):
         damage(checkouts.tree)
         (checkouts.tree / "a" / "build" / "cache").mkdir(parents=True)
@@ -178,6 +189,7 @@ def test_changed_files_are_undone_without_a_scan(checkouts: Checkouts, monkeypat
 def test_a_directory_that_was_replaced_is_watched_again(scene: Scene) -> None:
     scene.write("a/b/file", "")
     slot, commit = CheckoutSlot(scene.folder / "slot", scene.open(), scene.environ), scene.commit()
+    slot.reset(commit)
     tree = slot.reset(commit)
     (tree / "a").rename(tree / "old")
     (tree / "a").mkdir()
@@ -188,6 +200,7 @@ def test_a_directory_that_was_replaced_is_watched_again(scene: Scene) -> None:
 
 
 def test_a_change_is_undone_after_events_were_lost(checkouts: Checkouts) -> None:
+    assert checkouts.is_fresh()
     limit = Path("/proc/sys/fs/inotify/max_queued_events")
     for number in range(int(limit.read_text()) if limit.exists() else 0):
         os.utime(checkouts.tree / ("run.sh", "README.md")[number % 2])
@@ -199,7 +212,6 @@ def test_a_change_is_undone_if_only_directories_are_watched(
     checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "_spare_watches", lambda: 0)
-    checkouts.slot.close()
     assert checkouts.is_fresh()
     _rewrite(checkouts.tree)
     assert checkouts.is_fresh()
@@ -212,7 +224,6 @@ def test_another_commit_applies_its_attributes_to_unchanged_files(checkouts: Che
 
 
 def test_changes_right_after_a_reset_are_seen_again_and_again(checkouts: Checkouts) -> None:
-    checkouts.slot._end_watch()
     checkouts.slot._can_watch = False
     for number in range(10):
         (checkouts.tree / "a" / "one").write_text(f"{number}\n")
@@ -306,8 +317,9 @@ def test_submodules_are_empty_directories(scene: Scene) -> None:
 
 def test_sha256_commits_are_checked_out(tmp_path: Path) -> None:
     scene = Scene(tmp_path, "sha256")
-    tree = CheckoutSlot(tmp_path / "slot", scene.open(), scene.environ).reset(scene.first)
-    assert (tree / "README.md").read_text() == "hello\n"
+    slot = CheckoutSlot(tmp_path / "slot", scene.open(), scene.environ)
+    (slot.reset(scene.first) / "README.md").write_text("other\n")
+    assert (slot.reset(scene.first) / "README.md").read_text() == "hello\n"
 
 
 @pytest.mark.parametrize("paths", [None, ("a",)])
