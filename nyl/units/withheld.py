@@ -5,6 +5,7 @@ stop the unit for them. Messages never contain a variable's value.
 """
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
@@ -37,9 +38,14 @@ _TARGETS = {
     "a container engine": ("DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"),
 }
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
-_NARROWING = re.compile(
-    r"""(?:^|[\s'"-])(-(?:target|exclude|replace|destroy|refresh-only|var|state|backend-config))\b"""
-)
+PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
+"""The Terraform options with which a plan leaves out part of the configuration."""
+SCOPE = (*PARTIAL, "replace", "destroy")
+"""The options that choose a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
+STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
+"""The options without which Terraform would make other changes, or use another state."""
+_SWITCHES = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
+_FALSE = ("0", "f", "false")
 _DEFAULTS = {
     "AWS_PROFILE": "default",
     "AWS_DEFAULT_PROFILE": "default",
@@ -161,10 +167,25 @@ def withheld_targets(spec: Mapping[str, Any], environ: Mapping[str, str]) -> Ite
 def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield the withheld variables that would have narrowed or redirected Terraform, in case a script runs it."""
     for name, value in sorted(start.runner.items()):
-        if name == "TF_WORKSPACE" and value != "default" and name not in received:
+        if name in received:
+            continue
+        if name == "TF_WORKSPACE" and value != "default":
             yield Withheld.that(name, "selects a workspace")
-        elif name.startswith("TF_CLI_ARGS") and name not in received and (option := _NARROWING.search(value)):
-            yield Withheld.that(name, f"contains {option[1]}")
+        elif name.startswith("TF_CLI_ARGS") and (option := next(filter(options_in(value).get, STOPPING), None)):
+            yield Withheld.that(name, f"contains -{option}")
+
+
+def options_in(arguments: str) -> dict[str, bool]:
+    """Return the options in a `TF_CLI_ARGS` variable by name, with False for a switch that is turned off."""
+    options = (re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL) for word in _split(arguments))
+    return {each[1]: each[1] not in _SWITCHES or (each[2] or "").lower() not in _FALSE for each in options if each}
+
+
+def _split(text: str) -> list[str]:
+    try:
+        return shlex.split(text)
+    except ValueError:  # the tool reports the unbalanced quote
+        return text.split()
 
 
 def _is_harmless(name: str, runner: Mapping[str, str]) -> bool:

@@ -1,17 +1,13 @@
 """Interpret the options that `TF_CLI_ARGS` adds to a command, and choose the time to wait for the state lock."""
 
 import re
-import shlex
 import time
 from datetime import timedelta
 
 from nyl.core.clock import parse_duration
 from nyl.units.terraform.workdir import Workdir
+from nyl.units.withheld import PARTIAL, options_in
 
-PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
-"""The options with which a plan leaves out part of the configuration."""
-_FALSE = ("0", "f", "false")
-_SWITCHES = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
 _LOCK_TIMEOUT = timedelta(minutes=5)
 
 
@@ -24,12 +20,6 @@ def extra_options(workdir: Workdir, command: str) -> dict[str, str]:
             if not is_on:
                 del options[name]
     return options
-
-
-def options_in(arguments: str) -> dict[str, bool]:
-    """Return the options in a variable's value by name, with False for a switch that is turned off."""
-    options = (re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL) for word in _split(arguments))
-    return {each[1]: each[1] not in _SWITCHES or (each[2] or "").lower() not in _FALSE for each in options if each}
 
 
 def partial_option(workdir: Workdir) -> str:
@@ -53,10 +43,3 @@ def lock_options(workdir: Workdir, command: str) -> tuple[str, ...]:
     if workdir.context.deadline is not None:
         seconds = min(seconds, max(0, workdir.context.deadline - time.monotonic()) / 2)
     return (f"-lock-timeout={int(seconds)}s",)
-
-
-def _split(text: str) -> list[str]:
-    try:
-        return shlex.split(text)
-    except ValueError:  # the tool reports the unbalanced quote
-        return text.split()

@@ -14,16 +14,12 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.terraform.analysis.configuration import Module, parse_module
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
 from nyl.units.terraform.inputs import SOURCE
-from nyl.units.terraform.options import PARTIAL, options_in
 from nyl.units.terraform.ownership import state_location
 from nyl.units.terraform.sensitive import assignments
 from nyl.units.terraform.workdir import module_files
-from nyl.units.withheld import Operation, Preflight, Start, Withheld
+from nyl.units.withheld import SCOPE, STOPPING, Operation, Preflight, Start, Withheld, options_in
 
 _ARGUMENTS = "TF_CLI_ARGS"
-_SCOPE = (*PARTIAL, "replace", "destroy")
-"""The options that choose a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
-_STOPPING = (*_SCOPE, "var", "var-file", "state", "backend-config", "from-module")
 _NOTABLE = ("refresh", "upgrade", "migrate-state")
 """Without these options, the tool still applies the whole module to the declared state, so they are only a warning."""
 _APPLYING = {Operation.EXECUTE: ("apply",), Operation.TEARDOWN: ("apply", "destroy")}
@@ -121,8 +117,8 @@ class _RootModule:
 def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Withheld]:
     for name in _variables("init", *_commands(start)):
         options = _significant(options_in(withheld.get(name, "")), start.operation)
-        if option := next((option for option in (*_STOPPING, *_NOTABLE) if option in options), None):
-            yield Withheld.that(name, f"contains -{option}", stops=option in _STOPPING)
+        if option := next((option for option in (*STOPPING, *_NOTABLE) if option in options), None):
+            yield Withheld.that(name, f"contains -{option}", stops=option in STOPPING)
 
 
 def _ignored_options(start: Start, variables: Mapping[str, str], withheld: Mapping[str, str]) -> Iterator[Withheld]:
@@ -131,7 +127,7 @@ def _ignored_options(start: Start, variables: Mapping[str, str], withheld: Mappi
     for command in _APPLYING.get(start.operation, ()):
         name = f"{_ARGUMENTS}_{command}"
         options = _significant(options_in(start.runner.get(name, "")), start.operation) - planned
-        if option := next((each for each in (_STOPPING if name in withheld else _SCOPE) if each in options), None):
+        if option := next((each for each in (STOPPING if name in withheld else SCOPE) if each in options), None):
             problem = f"{name} contains -{option}, which has no effect on the saved plan that nyl applies"
             yield Withheld(name, problem, stops=True, alternative=f"move the option to {_ARGUMENTS}_plan")
 
