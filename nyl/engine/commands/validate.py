@@ -11,7 +11,7 @@ from nyl.engine.model.requests import ValidateRequest, select_environments
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.declaration_checks import filter_warnings, unreadable_warnings
-from nyl.engine.prepare.inputs import select_inputs, worktree_source_tree
+from nyl.engine.prepare.inputs import check_lfs_inputs, select_inputs, worktree_source_tree
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs
 from nyl.engine.prepare.validation import ProjectCheck, claim_problems, declared_claimants, tree_problems
 from nyl.engine.prepare.workspace import Workspace
@@ -134,7 +134,7 @@ class InputCheck:
             if not inputs.files:
                 return warnings
             selection = select_inputs(unit, inputs, dict.fromkeys(local, self.content), lambda _: self.tree)
-            return [*warnings, *selection.warnings]
+            return [*warnings, *selection.warnings, *check_lfs_inputs(unit, selection, self.tree)]
         except NylError as error:
             # The project check reports invalid paths and driver failures.
             return [unit.located(error).diagnostic] if error.diagnostic.code is Code.SOURCE_INPUT else []

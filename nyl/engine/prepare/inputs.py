@@ -23,7 +23,7 @@ from nyl.engine.prepare.units import CheckedUnit, call_driver_hook
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.attributes import ATTRIBUTES_FILE, FilteredFiles, attribute_files, may_filter
 from nyl.git.objects import ObjectReader
-from nyl.git.trees import TreeEntry, TreeListing
+from nyl.git.trees import TreeEntry, TreeListing, is_pointer
 from nyl.git.worktree.status import worktree_changes
 from nyl.state.model.documents import InputFile, InputRecord, SourceRecord
 from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
@@ -159,6 +159,14 @@ def select_inputs(
     return selection
 
 
+def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
+    """Report the inputs that Git LFS stores as `InputReader.read` does, without reading the other files."""
+    candidates = set(tree.filtered.lfs_files if tree.filtered else ())
+    files = [(source, file.path) for source, file in selection.files if file.path in candidates]
+    pointers = tree.parse("lfs-pointer/1", {path for _, path in files}, is_pointer)
+    return [_report_pointer(unit, selection, source, path) for source, path in files if pointers.get(path)]
+
+
 def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Iterator[Diagnostic]:
     """Warn about globs that could match inside a submodule that is not an input."""
     for unit in units:
@@ -223,14 +231,7 @@ def _record(unit: UnitContents, matched: InputSelection, digests: Mapping[str, s
     for source, file in matched.files:
         digest = digest_bytes(f"submodule {file.oid}".encode()) if file.submodule else digests[file.oid]
         if digest is None:
-            error = NylError(
-                Code.SOURCE_INPUT,
-                f"The input file {file.path} is a Git LFS pointer, which is not supported as an input.",
-                "commit the file without Git LFS",
-            )
-            if (source, file.path) not in matched.possible:
-                raise error
-            warnings.append(_as_warning(unit.unit, error))
+            warnings.append(_report_pointer(unit.unit, matched, source, file.path))
             continue
         if file.symlink:
             # Distinguish a symlink from a regular file that contains the same bytes.
@@ -247,6 +248,15 @@ def _record(unit: UnitContents, matched: InputSelection, digests: Mapping[str, s
         matched.is_private,
         tuple(warnings),
     )
+
+
+def _report_pointer(unit: CheckedUnit, selection: InputSelection, source: str, path: str) -> Diagnostic:
+    """Raise NYL-SOURCE-INPUT for a Git LFS pointer, or return a warning if the unit does not necessarily read it."""
+    message = f"The input file {path} is a Git LFS pointer, which is not supported as an input."
+    error = NylError(Code.SOURCE_INPUT, message, "commit the file without Git LFS")
+    if (source, path) not in selection.possible:
+        raise error
+    return _as_warning(unit, error)
 
 
 def _as_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:

@@ -65,6 +65,14 @@ def test_a_yaml_file_that_git_lfs_keeps_elsewhere_is_warned_of_as_it_may_hold_un
         )
 
 
+def test_an_input_in_git_lfs_is_an_error(alone: World) -> None:
+    pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'a' * 64}\nsize 9\n"
+    alone.write(".gitattributes", "*.zip filter=lfs\n").write("app.zip", pointer).write("plain.zip", "PK")
+    alone.environment().unit("a", files=["plain.zip", "scripts"]).commit()
+    assert codes_at(alone) == []
+    assert codes_at(alone.unit("a", files=["*.zip", "scripts"])) == ["NYL-SOURCE-INPUT"]
+
+
 def codes_at(world: World, at: str | None = None) -> list[str]:
     return codes(validate(workspace(world), ValidateRequest(Selection(), at)).all_diagnostics)
 
