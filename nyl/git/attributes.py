@@ -43,7 +43,7 @@ class UnavailableFile(Struct, frozen=True):
     """Continues "the Git filter", as in `git-crypt is not set up`."""
     fix: str
     uses_stored_content: bool = False
-    """Whether checkouts have the file as Git stores it. Otherwise they lack it."""
+    """Whether units may read the file as Git stores it."""
 
     def error(self, path: str) -> NylError:
         """Return NYL-SOURCE-INPUT. The message includes the fix, because a unit's failure records only the message."""
@@ -135,6 +135,12 @@ class FilteredFiles:
                 self._contents[path] = self._smudge(path, self.filters[path])
             return self._contents[path]
 
+    def stored_headers(self, name: str) -> Iterable[bytes]:
+        """Return the first kilobytes of the files that Git stores through a filter."""
+        oids = (self.listing[path].oid for path, other in self.filters.items() if other == name)
+        with ObjectReader(self._repository) as objects:
+            return objects.read_headers(oids).values()
+
     def changed_by_attributes(self, paths: Iterable[str], checked_out: Iterable[str]) -> list[str]:
         """Return the paths whose content depends on a .gitattributes file outside the `checked_out` paths."""
         candidates = [path for path in paths if path in self._converted]
@@ -167,15 +173,8 @@ class FilteredFiles:
         return result.stdout.split(separator.encode())[1:]
 
     def _without_filter(self, name: str) -> UnavailableFile:
-        """Git uses the stored content unless the filter is `required`. Ciphertext would be deployed unnoticed."""
-        is_required = self._repository.config(f"filter.{name}.required") not in _FALSE
-        is_usable = not (is_required or _ENCRYPTION_TOOL.search(name) or self._has_ciphertext(name))
+        is_usable = not is_required_filter(self._repository, name, lambda: self.stored_headers(name))
         return UnavailableFile(f"{name} is not set up", setup_advice(self._repository, name), is_usable)
-
-    def _has_ciphertext(self, name: str) -> bool:
-        oids = (self.listing[path].oid for path, other in self.filters.items() if other == name)
-        with ObjectReader(self._repository) as objects:
-            return any(map(_CIPHERTEXT.search, objects.read_headers(oids).values()))
 
     def _smudge(self, path: str, name: str) -> bytes | UnavailableFile:
         commands = filter_commands(self._repository, name)
@@ -218,6 +217,16 @@ def filter_commands(repository: Repository, name: str) -> dict[str, str]:
     """Return the `clean`, `smudge` and `process` commands that the clone configures for a filter."""
     settings = {key: repository.config(f"filter.{name}.{key}") for key in ("clean", "smudge", "process")}
     return {key: command for key, command in settings.items() if command}
+
+
+def is_required_filter(repository: Repository, name: str, stored: Callable[[], Iterable[bytes]]) -> bool:
+    """Return whether a filter's files are unusable without it, given their `stored` contents.
+
+    Git uses the stored content unless the filter is `required`. Ciphertext would be deployed unnoticed.
+    """
+    if repository.config(f"filter.{name}.required") not in _FALSE or _ENCRYPTION_TOOL.search(name):
+        return True
+    return any(map(_CIPHERTEXT.search, stored()))
 
 
 def setup_advice(repository: Repository, name: str) -> str:

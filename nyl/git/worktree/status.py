@@ -6,16 +6,26 @@ Taking a snapshot does not change the index, HEAD or any branch.
 import os
 import re
 import shlex
+from collections.abc import Iterable
 from enum import Enum
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.attributes import ATTRIBUTES_FILE, content_filters, filter_commands, setup_advice
+from nyl.git.attributes import (
+    ATTRIBUTES_FILE,
+    FilteredFiles,
+    content_filters,
+    filter_commands,
+    is_required_filter,
+    setup_advice,
+)
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.config import Identity
+from nyl.git.objects import ObjectReader
 from nyl.git.process import command_failed
 from nyl.git.repository import Repository
 
@@ -98,8 +108,8 @@ def snapshot_of(revision: str) -> str | None:
 def capture(repository: Repository, base: str | None, exclude: Path | None = None) -> WorktreeSnapshot:
     """Capture the files that `git add --all` would stage, except the directory `exclude`.
 
-    Raises NYL-WORKTREE-REFUSED for a bare repository, tracked files in `exclude` or a changed file whose filter is
-    unavailable, or NYL-GIT-FAILED.
+    Raises NYL-WORKTREE-REFUSED for a bare repository, tracked files in `exclude` or a changed file whose
+    encrypting filter is unavailable, or NYL-GIT-FAILED.
     """
     started = repository.clock.monotonic()
     root = repository.root
@@ -193,7 +203,7 @@ def _exclusion(repository: Repository, folder: str) -> list[str]:
 def _reject_unfiltered(
     repository: Repository, root: Path, base: str | None, files: list[str], index: dict[str, str]
 ) -> None:
-    """Reject a changed file whose filter is not set up, because snapshots become part of the state's history."""
+    """Reject a changed file that would not be encrypted, because snapshots become part of the state's history."""
     paths = [path for path in files if path.rpartition("/")[2] == ATTRIBUTES_FILE and (root / path).is_file()]
     filters = content_filters(repository, {path: (root / path).read_bytes() for path in paths}, files)
     unfiltered = {path: name for path, name in filters.items() if not filter_commands(repository, name)}
@@ -201,12 +211,23 @@ def _reject_unfiltered(
         listing = repository.checked("diff-index", "--cached", "--name-only", "-z", base, "--", env=index)
         changed = set(os.fsdecode(listing).split("\0"))
         unfiltered = {path: name for path, name in unfiltered.items() if path in changed}
-    for path, name in unfiltered.items():
-        raise NylError(
-            Code.WORKTREE_REFUSED,
-            f"{path} changed, but its Git filter {name} is not set up, so the snapshot would contain it unfiltered.",
-            f"undo the change, or {setup_advice(repository, name)}",
-        )
+    for name in sorted(set(unfiltered.values())):
+        if is_required_filter(repository, name, partial(_stored_headers, repository, base, name)):
+            path = min(path for path, other in unfiltered.items() if other == name)
+            raise NylError(
+                Code.WORKTREE_REFUSED,
+                f"{path} changed, but its Git filter {name} is not set up, "
+                "so the snapshot would contain it unfiltered.",
+                f"undo the change, or {setup_advice(repository, name)}",
+            )
+
+
+def _stored_headers(repository: Repository, base: str | None, name: str) -> Iterable[bytes]:
+    """Return the beginnings of the files that the base commit stores through a filter."""
+    if base is None:
+        return ()
+    with ObjectReader(repository) as objects:
+        return FilteredFiles(repository, objects, objects.tree(base)).stored_headers(name)
 
 
 def _commit(repository: Repository, tree: str, base: str | None) -> str:

@@ -21,6 +21,7 @@ from nyl.project.files.trees import CommitTree, WholeTree, WorktreeTree
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import ProjectIdentity
 from nyl.project.secrets import SecretsProvider
+from nyl.project.unreadable import Unreadable
 
 DEFAULT_CONCURRENCY = 4
 
@@ -61,10 +62,12 @@ class RenderSession(Struct, frozen=True, dict=True):
     """The project, as recorded in the index of its trees."""
     secrets: SecretsProvider | None = None
     """Provides the credentials of chart repositories. Never visible to templates."""
+    unfiltered: list[Unreadable] = field(default_factory=list)
+    """The files that were read so far without their Git filter."""
 
     def __post_init__(self) -> None:
         if isinstance(self.tree, CommitTree | WorktreeTree) and self.tree.before_read is None:
-            force_setattr(self, "tree", rejecting_filtered(self.tree, self.repository))
+            force_setattr(self, "tree", rejecting_filtered(self.tree, self.repository, self.unfiltered))
 
     @cached_property
     def vendored(self) -> Artifacts | None:
@@ -84,7 +87,7 @@ class RenderSession(Struct, frozen=True, dict=True):
     @cached_property
     def git_files(self) -> GitFiles:
         """The trees of locked commits."""
-        return GitFiles(self.repository, self.cache_folder, offline=self.options.offline)
+        return GitFiles(self.repository, self.cache_folder, offline=self.options.offline, unfiltered=self.unfiltered)
 
     @cached_property
     def git_trees(self) -> GitTrees:

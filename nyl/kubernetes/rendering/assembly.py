@@ -52,6 +52,7 @@ from nyl.kubernetes.model.resources import ReleaseAddress
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
 from nyl.kubernetes.rendering.plan import TargetPlan, excluded_source_directories
 from nyl.kubernetes.sources.artifacts import LINK
+from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
 from nyl.project.files.trees import RecordingTree
 from nyl.project.parsing.envelopes import split_documents
 
@@ -108,6 +109,7 @@ class TreeAssembly(Struct, frozen=True):
                 *self._warnings(),
                 *_argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
                 *_unused_manifests(self.plan, sources.keys() | self.inputs.provenance.keys()),
+                *unfiltered_warnings(self.plan.session.unfiltered),
             ),
             project=self.plan.session.identity,
             unreadable=self.plan.unreadable,

@@ -49,6 +49,7 @@ class TargetPlan(Struct, frozen=True, dict=True):
         yield from self.session.project.unreadable(foreign=True)
         for group in self.groups.values():
             yield from self.remote.unreadable(group)
+        yield from dict.fromkeys(self.session.unfiltered)
 
     @cached_property
     def folders(self) -> dict[ReleaseAddress, str]:

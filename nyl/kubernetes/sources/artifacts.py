@@ -21,6 +21,7 @@ from nyl.git.remote.remotes import Remote
 from nyl.git.repository import Repository
 from nyl.kubernetes.sources.filtered_files import rejecting_filtered
 from nyl.project.files.trees import CommitTree
+from nyl.project.unreadable import Unreadable
 
 CHART = "@chart/"
 """Key prefix of a chart archive, followed by its reference."""
@@ -114,7 +115,10 @@ def title_of(key: str) -> str:
 class GitFiles:
     """Fetches missing commits by ID into mirrors under `cache`, unless `offline` is set. Thread-safe."""
 
-    def __init__(self, project: Repository, cache: Path, *, offline: bool = False) -> None:
+    def __init__(
+        self, project: Repository, cache: Path, *, offline: bool = False, unfiltered: list[Unreadable] | None = None
+    ) -> None:
+        self._unfiltered = [] if unfiltered is None else unfiltered
         self._project = project
         self._cache = cache
         self._offline = offline
@@ -153,7 +157,7 @@ class GitFiles:
                 raise _missing_offline(url, commit, lock)
             if not fetch_commit(remote.repository, remote, commit) or reader.resolve(commit) is None:
                 raise _missing(url, commit, lock)
-        return rejecting_filtered(CommitTree(reader, commit, ""), remote.repository)
+        return rejecting_filtered(CommitTree(reader, commit, ""), remote.repository, self._unfiltered)
 
     def _remote(self, url: str) -> tuple[Remote, ObjectReader]:
         if url not in self._remotes:
