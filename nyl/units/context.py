@@ -80,6 +80,8 @@ class UnitContext:
     """The runner's variables that come from GitHub secrets. They are masked in text, but an output may contain them."""
     runner_variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The runner's environment, for locating a tool. Tools receive only `variables`."""
+    before_effects: Callable[[], Failed | None] | None = None
+    """The last check of `confirm`. It does not need the plan."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -197,6 +199,12 @@ class UnitContext:
         self, plan: Callable[[], PlanOutcome], text: Callable[[], str] | None = None
     ) -> Failed | AwaitingApproval | None:
         """Check a change with `check_plan`, or else against `approved_digest`. See `ExecutionContext.confirm`."""
+        stopped = self._check_change(plan, text)
+        return (self.before_effects() if self.before_effects else None) or stopped
+
+    def _check_change(
+        self, plan: Callable[[], PlanOutcome], text: Callable[[], str] | None
+    ) -> Failed | AwaitingApproval | None:
         if self.check_plan is None and self.approved_digest is None:
             return None
         planned = plan()

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.prepare.content import MAIN, Content
@@ -53,8 +53,6 @@ class CheckoutRequest(Struct, frozen=True):
     filtered: FilteredFiles | None = None
     inputs: tuple[str, ...] = ()
     """The files and submodules without which the unit must not start."""
-    keeps_ciphertext: bool = False
-    """Whether encrypted files keep their stored content if their filter is unavailable, instead of being left out."""
     adds_attributes: bool = True
 
     @property
@@ -145,6 +143,16 @@ class UnitCheckouts(Struct, frozen=True):
             for difference in request.differences():
                 yield replace(difference, severity=Severity.WARNING, environment=environment)
 
+    def encrypted_files(self, roots: Mapping[str, Path]) -> dict[Path, NylError]:
+        """Return the files in the checkouts that the unit must not read, each with the error for reading it."""
+        requests = {roots[source]: self.layout.requests[index] for source, index in self.layout.places.items()}
+        return {
+            root / path: content.error(path)
+            for root, request in requests.items()
+            for path, content in request.filtered_contents(request.clones(all_submodules=True)).items()
+            if isinstance(content, UnavailableFile) and not content.uses_stored_content
+        }
+
     @property
     def earlier(self) -> "UnitCheckouts | None":
         """The smallest checkouts that releases up to 0.2.0 gave a unit with source fields, or None for other units."""
@@ -197,7 +205,7 @@ class Slot(Struct):
         filtered = {
             path: content
             for path, content in request.filtered_contents(clones).items()
-            if isinstance(content, bytes) or not (content.uses_stored_content or request.keeps_ciphertext)
+            if isinstance(content, bytes) or not content.uses_stored_content
         }
         if check_filters:
             request.check_inputs(filtered)
@@ -293,7 +301,7 @@ def _unfiltered_files(contents: FilteredContents) -> Iterator[Diagnostic]:
         if isinstance(content, UnavailableFile):
             unavailable.setdefault(content, []).append(path)
     for cause, paths in unavailable.items():
-        state = "has the stored content of" if cause.uses_stored_content else "lacks"
+        state = "has the stored content of" if cause.uses_stored_content else "does not allow reading"
         message = f"The unit's checkout {state} {enumerated(paths, 3)}, because the Git filter {cause.problem}."
         need = "needs the filtered content" if cause.uses_stored_content else "reads these files"
         yield Diagnostic(Code.SOURCE_INPUT, message, f"if the unit {need}, {cause.fix}")

@@ -51,8 +51,8 @@ class PolicyVersion(Struct, frozen=True):
         paths = None if self.policy.files is None else _declared_files(self.policy, content)
         filtered = content.source_tree(workspace.objects, workspace.cache).filtered
         if paths is None:
-            # The rules may be in any submodule or encrypted file, and the program would pass without them.
-            request = CheckoutRequest(content, None, filtered, content.entries.submodules, keeps_ciphertext=True)
+            # The rules may be in any submodule, and the program would pass without them.
+            request = CheckoutRequest(content, None, filtered, content.entries.submodules)
         else:
             request = CheckoutRequest(content, paths, filtered, paths)
         return UnitCheckouts({MAIN: content}, SlotLayout((request,), {MAIN: 0}))

@@ -223,8 +223,7 @@ class UnitExecutor(Struct, frozen=True):
         keys = secret_keys(unit.driver, rendered.spec)
         spec = spec or rendered.spec
         admitted = admit_unit(spec, workspace.environ, self.secrets, keys, recorded)
-        missing = admitted.failure()
-        if missing is not None:
+        if missing := admitted.failure():
             return replace(missing, started=False)
         with ExitStack() as stack:
             slot = stack.enter_context(self.slots.slot())
@@ -237,9 +236,8 @@ class UnitExecutor(Struct, frozen=True):
                     FailureCategory.START, True, f"its checkout could not be prepared: {error}", started=False
                 )
             context = self._context(unit.name, checkouts, temporary, admitted, sink)
-            context.withheld = frozenset(
-                workspace.environ.keys() - admitted.variables.keys() - spec.get("env", {}).get("values", {}).keys()
-            )
+            assigned = spec.get("env", {}).get("values", {}).keys()
+            context.withheld = frozenset(workspace.environ.keys() - admitted.variables.keys() - assigned)
             context.approved_digest = approved_digest
             context.roots = place.roots(checkouts)
             context.revision = place.contents[MAIN].commit
@@ -251,18 +249,21 @@ class UnitExecutor(Struct, frozen=True):
             start = Start(spec, runner_variables(spec, workspace.environ), operation, arguments)
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
                 return stopped
+            call: Callable[[UnitContext], _Outcome | Failed] = act
+            if encrypted := place.encrypted_files(context.roots):
+                from nyl.engine.run.encrypted_files import guarded
+
+                call = partial(guarded, act, errors=encrypted, driver=unit.driver, operation=operation)
             failed = True
             try:
-                outcome = act(context)
+                outcome = call(context)
                 # A denial is not the tool's failure, and its set-up output would bury the policy's.
                 is_denied = isinstance(outcome, Failed) and outcome.category is FailureCategory.POLICY
                 failed = isinstance(outcome, Failed | Uncertain | Unknown) and not is_denied
             finally:
                 workspace.listener(OutputEnded(self.environment, unit.name, failed))
             self.warnings.extend(dict.fromkeys(context.warnings))
-            if isinstance(outcome, Failed):
-                return explain_withheld(outcome, spec, workspace.environ)
-            return outcome
+            return explain_withheld(outcome, spec, workspace.environ) if isinstance(outcome, Failed) else outcome
 
     def _preflight(self, unit: CheckedUnit, start: Start, context: UnitContext, *, is_editable: bool) -> Failed | None:
         """Warn about withheld variables, or return the failure for those that stop the unit."""

@@ -84,7 +84,8 @@ class PolicyCheck(Struct, frozen=True):
             return without_credentials, output.ending_with(missing.message)
         try:
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
-                checkout = slot.prepare(version.place(self.invocation.workspace))[MAIN]
+                place = version.place(self.invocation.workspace)
+                checkout = slot.prepare(place, check_filters=policy.files is not None)[MAIN]
                 own = self._context(context, admitted, checkout, temporary, output.add)
                 own.deadline = min(time.monotonic() + policy.timeout.total_seconds(), context.deadline or math.inf)
                 (temporary / "plan.json").touch(mode=0o600)

@@ -1,8 +1,8 @@
 """Reusable checkouts that are reset to a pristine state with minimal changes.
 
-A reset compares the checkout with the file metadata in Git's index, so a checkout that is used once needs no baseline of
-its own. From the second use, inotify watches it, so that a reset touches only the paths that changed. Without inotify, or
-if the events are not conclusive, a reset scans the whole checkout.
+A reset compares the checkout with the file metadata in Git's index, so a checkout that is used once is never scanned.
+From the second use, inotify watches it, so that a reset touches only the paths that changed. Without inotify, or if the
+events are not conclusive, a reset scans the whole checkout.
 """
 
 import os
@@ -29,6 +29,7 @@ from nyl.git.worktree.scans import Clone, GitDirectory, Stamp, index_stamps, nex
 _MODIFY = 0x2
 _ATTRIB = 0x4
 _CLOSE_WRITE = 0x8
+_OPEN = 0x20
 _MOVED = 0x40 | 0x80
 _CREATE = 0x100
 _DELETE = 0x200
@@ -370,12 +371,12 @@ class Watch:
         """The watched paths in the order of their descriptors, which start at 1. Each follows a NUL."""
         _watch_counts[handle] = 0
 
-    def add(self, root: Path, paths: Sequence[str]) -> bool:
+    def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB) -> bool:
         """Watch more paths, and return whether that succeeded."""
         add_watch, prefix = _libc().inotify_add_watch, os.fsencode(root) + b"/"
         for path in paths:
             _watch_counts[self._handle] += 1
-            mask = _CHANGES if _is_folder(path) else _ATTRIB | _DONT_FOLLOW
+            mask = _CHANGES if _is_folder(path) else file_events | _DONT_FOLLOW
             if add_watch(self._handle, prefix + os.fsencode(path), mask) != _watch_counts[self._handle]:
                 return False
         self._paths = zlib.compress(zlib.decompress(self._paths) + os.fsencode("\0" + "\0".join(paths)), level=1)
@@ -389,13 +390,18 @@ class Watch:
         events = set(self._events())
         if not events:
             return {}
-        if not self._is_complete or any(descriptor < 0 for descriptor, _ in events):
+        if not self._is_complete or any(descriptor < 0 for descriptor, _, _ in events):
             return None
-        watched = os.fsdecode(zlib.decompress(self._paths)).split("\0")
-        changed, known = {watched[descriptor] + name for descriptor, name in events}, set(watched)
+        watched = self._watched()
+        changed, known = {watched[descriptor] + name for descriptor, _, name in events}, set(watched)
         if any(_is_folder(path) or f"{path}/" in known for path in changed):
             return None
         return {path: path in known for path in changed}
+
+    def opened(self) -> set[Path]:
+        """Consume the events of a watch from `watch_opens`, and return the files that were opened."""
+        watched = self._watched()
+        return {Path(watched[descriptor]) for descriptor, mask, _ in self._events() if mask & _OPEN}
 
     def is_quiet(self) -> bool:
         """Check that no change events are pending."""
@@ -414,15 +420,18 @@ class Watch:
         del _watch_counts[self._handle]
         os.close(self._handle)
 
-    def _events(self) -> Iterator[tuple[int, str]]:
-        """Yield the watch descriptor and name of each pending event. An overflow has the descriptor -1."""
+    def _watched(self) -> list[str]:
+        return os.fsdecode(zlib.decompress(self._paths)).split("\0")
+
+    def _events(self) -> Iterator[tuple[int, int, str]]:
+        """Yield the watch descriptor, mask and name of each pending event. An overflow has the descriptor -1."""
         with suppress(BlockingIOError):
             while data := os.read(self._handle, _BUFFER):
                 end = 0
                 while end < len(data):
-                    descriptor, _, _, length = _EVENT.unpack_from(data, end)
+                    descriptor, mask, _, length = _EVENT.unpack_from(data, end)
                     end += _EVENT.size + length
-                    yield descriptor, os.fsdecode(data[end - length : end].rstrip(b"\0"))
+                    yield descriptor, mask, os.fsdecode(data[end - length : end].rstrip(b"\0"))
 
 
 def can_watch(folder: Path) -> bool:
@@ -439,7 +448,12 @@ def can_watch(folder: Path) -> bool:
         watching.close()
 
 
-def _start_watch(root: Path, paths: Sequence[str], *, is_complete: bool = False) -> Watch | None:
+def watch_opens(files: Collection[Path]) -> Watch | None:
+    """Watch for any process that opens one of the files, or return None if that is not possible."""
+    return _start_watch(Path("/"), [str(file) for file in files], events=_OPEN)
+
+
+def _start_watch(root: Path, paths: Sequence[str], *, is_complete: bool = False, events: int = _ATTRIB) -> Watch | None:
     """Watch the paths, or return None if inotify is unavailable or its limits are reached."""
     try:
         handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -448,7 +462,7 @@ def _start_watch(root: Path, paths: Sequence[str], *, is_complete: bool = False)
     if handle < 0:
         return None
     watch = Watch(handle, is_complete)
-    if watch.add(root, paths):
+    if watch.add(root, paths, events):
         return watch
     watch.close()
     return None

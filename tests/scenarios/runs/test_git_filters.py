@@ -1,4 +1,4 @@
-"""Units read files that Git stores through a filter as a clone does, except that they never get ciphertext."""
+"""Units read files that Git stores through a filter as a clone does, except that reading ciphertext is an error."""
 
 import codecs
 import json
@@ -47,16 +47,20 @@ def test_every_step_reads_the_filtered_content_and_none_is_stored(world: World) 
 @pytest.mark.parametrize(("smudge", "problem"), [("", "is not set up"), ("false", "failed")])
 def test_an_encrypted_file_fails_only_the_units_that_read_it(world: World, smudge: str, problem: str) -> None:
     encrypt(world, "*.env").write("app.env", SECRET).environment(allowUnprotectedSource=True)
-    absent = 'test ! -e app.env; test ! -L app.env; test -z "$(git status --porcelain)"'
-    world.unit("a", files=["app.env"], fingerprint="true").unit("b", script=absent).initialise()
+    listed = 'ls -l app.env | grep -e ^----------; test -z "$(git status --porcelain)"'
+    world.unit("a", files=["app.env"], fingerprint="true").unit("b", script=listed)
+    world.unit("c", script="cat app.env").initialise()
     clone = world.clone("locked")
     for command in ("clean", "smudge"):
         world.git("config", f"filter.rot-crypt.{command}", smudge, cwd=clone)
 
     result = world.reconcile(cwd=clone, exits=3, hurries=True)
     assert f"Cannot read app.env, because the Git filter rot-crypt {problem}" in str(result.diagnostics)
-    assert "checkout lacks app.env" in str(result.diagnostics)
-    assert world.reconcile().verdicts() == {"a": "executed", "b": "current"}
+    assert "checkout does not allow reading app.env" in str(result.diagnostics)
+    assert result.verdicts() == {"a": "failed", "b": "executed", "c": "failed"}
+    world.remove("units/c.yaml").commit()
+    world.git("pull", cwd=clone)
+    assert world.reconcile().verdicts() == {"a": "executed", "b": "current", "c": "released"}
     assert set(world.reconcile(cwd=clone).verdicts().values()) == {"current"}
 
     (clone / "app.env").write_text(SECRET)
@@ -76,6 +80,8 @@ def test_without_its_filter_a_file_has_the_stored_content_and_a_warning(world: W
     pointers = "The unit's checkout has Git LFS pointers instead of logo.png."
     assert sorted(warnings) == [("listed", stored), ("unlisted", pointers), ("unlisted", stored)]
     assert f"| nyl: warning: {stored}" in run.stderr
+    world.environment(allowUnprotectedSource=True).write("n.ipynb", "more cells")
+    assert world.reconcile("--worktree").verdicts()["listed"] == "executed"
 
 
 def test_a_submodule_uses_its_own_filter(world: World) -> None:
@@ -107,6 +113,28 @@ def test_terraform_follows_and_applies_filtered_modules_and_variable_files(world
     assert not any(SECRET.encode() in file.read_bytes() for file in world.root.glob(".nyl/**/*") if file.is_file())
 
 
+def test_an_encrypted_file_that_the_analysis_misses_destroys_nothing(world: World) -> None:
+    tools.tofu()
+    conditions = {"exists": "fileexists(local.key)", "reads": 'try(length(regex("^s", file(local.key))), 0) > 0'}
+    encrypt(world, "*.key").write("keys/a.key", SECRET).environment()
+    for name, condition in conditions.items():
+        world.write(
+            f"{name}/main.tf",
+            'terraform {\n  backend "local" {}\n}\nlocals { key = pathexpand(base64decode("Li4va2V5cy9hLmtleQ==")) }\n'
+            f'resource "terraform_data" "kept" {{ count = {condition} ? 1 : 0 }}\n',
+        )
+        spec = {"source": {"path": name}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}}
+        world.write(f"{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
+    world.initialise().reconcile()
+    world.write("exists/edit", "").write("reads/edit", "").commit()
+
+    run = world.reconcile(cwd=world.clone("locked"), exits=3, hurries=True)
+
+    assert all(json.loads((world.tmp / f"{name}.tfstate").read_text())["resources"] for name in conditions)
+    assert run.verdicts() == {"exists": "executed", "reads": "failed"}
+    assert "Cannot read keys/a.key" in str(run.diagnostics)
+
+
 def test_kubernetes_rendering_rejects_only_the_filtered_files_that_it_reads(tmp_path: Path) -> None:
     world = TreeWorld(tmp_path)
     encrypt(world, "*.env").write("app.env", SECRET).commit()
@@ -114,6 +142,12 @@ def test_kubernetes_rendering_rejects_only_the_filtered_files_that_it_reads(tmp_
     world.write(".gitattributes", f"{WEB} filter=rot-crypt\n")
     result = world.nyl("render-tree", "--no-cache", "--output-dir", world.out, exits=1)
     assert f"{WEB} is stored through the Git filter rot" in result.stderr
+
+    world.write(".gitattributes", f"{WEB} filter=tidy\n")
+    assert "filter tidy is not set up" in world.nyl("render-tree", "--no-cache", "--output-dir", world.out).stderr
+    world.write(WEB, "# the pointer of an unknown tool\n").commit()
+    for _ in range(2):  # the second time from the cache
+        assert "NYL-DECLARATION-UNREADABLE" in world.nyl("publish-tree", exits=1).stderr
 
 
 @pytest.mark.parametrize("file", ["app/secret.auto.tfvars", "app/secret_override.tf"])

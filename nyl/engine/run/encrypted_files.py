@@ -1,0 +1,87 @@
+"""Keep a unit from using encrypted files that are not among its inputs and could not be decrypted.
+
+The checkout has them as a locked clone does, because a missing file changes the result of `fileexists` or
+`rsync --delete`. Opening one fails the unit. While it only plans, the files are readable and watched, because `try`
+would hide an error. Before its first effect they become unreadable. The watch continues, since root can read them.
+"""
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TypeVar
+
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.git.worktree.checkouts import Watch, watch_opens
+from nyl.units.context import UnitContext
+from nyl.units.driver import Driver
+from nyl.units.outcomes import Failed, FailureCategory, Uncertain
+from nyl.units.withheld import Operation
+
+_Outcome = TypeVar("_Outcome")
+
+
+def guarded(
+    act: Callable[[UnitContext], _Outcome],
+    context: UnitContext,
+    errors: Mapping[Path, NylError],
+    driver: Driver,
+    operation: Operation,
+) -> _Outcome | Failed:
+    """Call `act`, and fail with a file's error if the unit opens it."""
+    method = getattr(driver, "teardown", None) if operation is Operation.TEARDOWN else driver.execute
+    only_plans = operation is Operation.PLAN or (operation is not Operation.NATIVE and hasattr(method, "confirms"))
+    guard = _Guard(errors, context.restore, may_have_effects=not only_plans)
+    context.restore, context.before_effects = guard.restore, guard.before_effects
+    try:
+        guard.start()
+        outcome = act(context)
+    finally:
+        guard.stop()
+    failure = guard.failure()
+    # A manual command's exit code and state changes must be reported as they are.
+    if failure is None or isinstance(outcome, Uncertain) or operation is Operation.NATIVE:
+        return outcome
+    return replace(outcome, message=failure.message) if isinstance(outcome, Failed) else failure
+
+
+class _Guard:
+    def __init__(self, errors: Mapping[Path, NylError], restore: Callable[[], object], may_have_effects: bool) -> None:
+        self._errors = errors
+        self._restore = restore
+        self._may_have_effects = may_have_effects
+        self._watch: Watch | None = None
+        self._opened: set[Path] = set()
+
+    def start(self) -> None:
+        # A plan step may have replaced a file with a link, whose target must keep its permissions.
+        files = [file for file in self._errors if file.is_file() and not file.is_symlink()]
+        self._watch = watch_opens(files)
+        for file in files if self._may_have_effects or self._watch is None else ():
+            file.chmod(0)
+
+    def stop(self) -> None:
+        if self._watch is not None:
+            self._opened |= self._watch.opened()
+            self._watch.close()
+            self._watch = None
+
+    def restore(self) -> None:
+        self.stop()
+        self._restore()
+        self.start()
+
+    def before_effects(self) -> Failed | None:
+        self.stop()
+        if failure := self.failure():
+            return failure
+        self._may_have_effects = True
+        self.start()
+        return None
+
+    def failure(self) -> Failed | None:
+        if not self._opened:
+            return None
+        message = self._errors[min(self._opened)].diagnostic.message.rstrip(".")
+        if self._may_have_effects:
+            return Failed(FailureCategory.EXECUTION, False, message)
+        return Failed(FailureCategory.START, True, message, started=False)
