@@ -106,9 +106,9 @@ def checkout(bench: Bench) -> Iterator[Row]:
     """The CPU that a full checkout adds to a unit's run, including its removal, against `git checkout`."""
     sources = [file.read_text("utf-8") for file in sorted(ROOT.glob("nyl/**/*.py"))]
     texts = {"source files": lambda number: f"{sources[number % len(sources)]}# {number}\n", "one-line files": str}
-    for (name, text), goal in zip(texts.items(), (1.5, math.inf), strict=True):
+    for name, text in texts.items():
         added, plain = _checkout(bench, {f"src/{number // 20}/{number}.py": text(number) for number in range(20_000)})
-        yield bench.cpu_ratio(f"full checkout of 20,000 {name}", added, "git checkout", plain, goal)
+        yield bench.cpu_ratio(f"full checkout of 20,000 {name}", added, "git checkout", plain, 1.5)
 
 
 def _checkout(bench: Bench, files: dict[str, str]) -> tuple[Sample, Sample]:
