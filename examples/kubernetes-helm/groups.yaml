@@ -3,6 +3,7 @@ kind: ApplicationGroup
 metadata: {name: platform}
 spec:
   destinationNamespace: cache
+  namespace: {policy: Retain}
   projectTemplate:
     name: platform
     clusterResourceWhitelist: [{group: apiextensions.k8s.io, kind: CustomResourceDefinition}]

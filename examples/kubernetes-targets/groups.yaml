@@ -3,6 +3,7 @@ kind: ApplicationGroup
 metadata: {name: shop}
 spec:
   destinationNamespace: shop
+  namespace: {policy: Retain}
   applicationNameTemplate: "shop-{{ release.name }}"
   sharedNamespaces:
     shop: {owner: {kind: Release, applicationGroup: shop, release: web}}
@@ -12,6 +13,7 @@ apiVersion: k8s.gitops.nyl/v1
 kind: ApplicationGroup
 metadata: {name: jobs}
 spec:
+  namespace: {policy: Retain}
   sharedNamespaces:
     shop: {owner: {kind: Release, applicationGroup: shop, release: web}}
     metrics: {owner: {kind: Dedicated, applicationGroup: jobs}}

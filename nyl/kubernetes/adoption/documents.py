@@ -10,7 +10,7 @@ from nyl.core.yaml.writer import write
 from nyl.kubernetes.adoption.applications import Application, NotConvertible
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.catalog.applications import DEFAULT_SYNC_OPTIONS, finalizers, merged_options
-from nyl.kubernetes.model.resources import ApplicationDeletionPolicy
+from nyl.kubernetes.model.resources import ApplicationDeletionPolicy, ResourcePolicy
 from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.values import rendered_schema
 
@@ -23,6 +23,7 @@ _GENERATED_KEY = re.compile(
 )
 """Labels and annotations that record state or the previous owner, which would prune the Application."""
 _GENERATE_PATHS = "argocd.argoproj.io/manifest-generate-paths"
+"""Its paths are not on the deploy branch, and with it Argo CD 3.4.3 can sync a change without running its hooks."""
 _PLAIN = re.compile(r"[A-Za-z/][\w./=@+-]*(:[\w/][\w./=@+-]*)*", re.ASCII)
 _WIDTH = 120
 
@@ -42,7 +43,7 @@ def group_settings(application: Application, argocd_namespace: str) -> dict[str,
         "applicationDeletionPolicy": deletion,
         "syncPolicy": {key: value for key, value in {**policy, "syncOptions": changed}.items() if value != []},
         # A generated Namespace would be a new object that Argo CD can prune. CreateNamespace=true still works.
-        "namespace": {"create": False},
+        "namespace": {"create": False, "policy": ResourcePolicy.RETAIN.value},
     }
     return {key: value for key, value in settings.items() if value}
 
@@ -107,8 +108,7 @@ def _metadata(application: Application) -> dict[str, dict[str, str]]:
         {key: value for key, value in values.items() if not _GENERATED_KEY.fullmatch(key)}
         for values in (application.metadata.labels, application.metadata.annotations)
     )
-    if _GENERATE_PATHS in annotations:
-        annotations[_GENERATE_PATHS] = "."  # The old paths are not on the deploy branch.
+    annotations.pop(_GENERATE_PATHS, None)
     return {"labels": labels, "annotations": annotations}
 
 

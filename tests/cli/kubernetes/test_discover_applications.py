@@ -24,6 +24,7 @@ def test_generated_applications_keep_their_settings(shop: World) -> None:
     kept = {"labels": {"team": "on"}, "annotations": {"a.example.com/b": "{{ app }}\n{% x %} {# ü"}}
     kept |= {"namespace": "gitops", "finalizers": ["resources-finalizer.argocd.argoproj.io/background"]}
     tracked = kept | {"labels": {"team": "on", "app.kubernetes.io/instance": "root"}}
+    tracked["annotations"] = kept["annotations"] | {"argocd.argoproj.io/manifest-generate-paths": "/app"}
     spec = {"project": "shop.eu", "syncPolicy": policy, "revisionHistoryLimit": 0}
     spec |= {"ignoreDifferences": [{"group": "", "kind": "ConfigMap", "jqPathExpressions": ['.data["a"]']}]}
     web = application(shop, "web", APP, metadata=tracked, **spec)
@@ -31,7 +32,8 @@ def test_generated_applications_keep_their_settings(shop: World) -> None:
     adopt(shop, [web, api, application(shop, "manual", APP, metadata={"namespace": "gitops"})])
     tree = rendered(shop)
     generated, manual = tree["web"][0], tree["manual"][0]
-    assert generated["metadata"] == {"name": "web", **kept}
+    annotations = kept["annotations"] | {"argocd.argoproj.io/compare-options": "ServerSideDiff=true"}
+    assert generated["metadata"] == {"name": "web", **kept, "annotations": annotations}
     assert generated["spec"] | {"source": web["spec"]["source"]} == web["spec"]
     assert manual["metadata"] == {"name": "manual", "namespace": "gitops"}
     assert manual["spec"]["syncPolicy"] == {"syncOptions": ["ApplyOutOfSyncOnly=false", "ServerSideApply=false"]}

@@ -3,3 +3,4 @@ kind: ApplicationGroup
 metadata: {name: shop}
 spec:
   syncPolicy: {automated: {prune: true, selfHeal: true}}
+  namespace: {policy: Retain}

@@ -4,3 +4,4 @@ kind: ApplicationGroup
 metadata: {name: example}
 spec:
   syncPolicy: {automated: {prune: true, selfHeal: true}}
+  namespace: {policy: Retain}
