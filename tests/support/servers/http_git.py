@@ -77,10 +77,10 @@ def basic(user: str, password: str) -> str:
 
 
 @contextmanager
-def serve(root: Path, environ: Mapping[str, str], authorization: str | None = None) -> Iterator[HttpGit]:
-    """Serves the bare repositories below `root` on a free port."""
+def serve(root: Path, environ: Mapping[str, str], authorization: str | None = None, port: int = 0) -> Iterator[HttpGit]:
+    """Serves the bare repositories below `root`, by default on a free port."""
     state = HttpGit(root, authorization)
-    server = _Server(state, environ)
+    server = _Server(state, environ, port)
     thread = threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True)
     thread.start()
     state.address = f"http://127.0.0.1:{server.server_address[1]}"
@@ -95,8 +95,8 @@ def serve(root: Path, environ: Mapping[str, str], authorization: str | None = No
 class _Server(ThreadingHTTPServer):
     daemon_threads = True
 
-    def __init__(self, state: HttpGit, environ: Mapping[str, str]) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
+    def __init__(self, state: HttpGit, environ: Mapping[str, str], port: int) -> None:
+        super().__init__(("127.0.0.1", port), _Handler)
         self.state = state
         self.environ = environ
 
