@@ -110,6 +110,7 @@ nav:
       - Driver API: reference/driver-api.md
       - Python API: reference/python-api.md
       - Test methods: reference/test-methods.md
+      - Benchmark details: reference/benchmark-details.md
   - Project:
       - Writing a driver: project/drivers.md
       - Benchmarks: benchmarks.md
