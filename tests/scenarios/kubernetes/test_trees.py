@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubernetes.project import CLUSTER, GROUP, REPOSITORY
+from tests.support.kubernetes.project import CLUSTER, REPOSITORY
 from tests.support.worlds.trees import SETTINGS, WEB, TreeWorld
 
 
@@ -274,25 +274,24 @@ def test_a_remote_that_is_deleted_is_reported_and_nothing_is_written(world: Tree
 def test_a_release_with_a_delete_hook_keeps_its_directory_until_it_is_used_again(
     world: TreeWorld, command: str
 ) -> None:
-    def update() -> tuple[set[str], list[str], bool]:
+    def update() -> tuple[list[str], bool]:
         world.commit()
         report = world.report(command, *(("--output-dir", world.out) if command == "render-tree" else ()))
         details = report.json["details"]
-        return report.codes, [Path(path).name for path in details["removed"]], details["indexChanged"]
+        return [Path(path).name for path in details["removed"]], details["indexChanged"]
 
     hook = "---\n{apiVersion: v1, kind: Pod, metadata: {name: backup, annotations: {helm.sh/hook: pre-delete}}}\n"
-    world.write("group.yaml", GROUP.replace("{}", "{namespace: {policy: Retain}}"))
     world.write(WEB, (world.project / WEB).read_text() + hook).write("applications/platform/.gitkeep", "")
     update()
     world.remove(WEB)
-    assert update() == ({"NYL-DIRECTORY-KEPT", "NYL-SELECTION-EMPTY"}, ["web.yaml"], True)
-    assert update() == ({"NYL-SELECTION-EMPTY"}, [], False)
+    assert update() == (["web.yaml"], True)
+    assert update() == ([], False)
     if command == "render-tree":
         (world.out / "prod" / SETTINGS).unlink()
     else:
         world.by_hand({f"prod/{SETTINGS}": None})
     world.data("two")
-    assert update() == (set(), ["backup.yaml"], True)
+    assert update() == (["backup.yaml"], True)
 
 
 # Abandoned trees

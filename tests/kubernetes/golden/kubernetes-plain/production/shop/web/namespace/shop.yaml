@@ -4,4 +4,5 @@ kind: Namespace
 metadata:
   name: shop
   annotations:
-    argocd.argoproj.io/sync-options: Prune=confirm,Delete=confirm
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
