@@ -2,9 +2,13 @@
 
 The checkout has them as a locked clone does, because a missing file changes the result of `fileexists` or
 `rsync --delete`. Opening one fails the unit. While it only plans, the files are readable and watched, because `try`
-would hide an error. Before its first effect they become unreadable. The watch continues, since root can read them.
+would hide an error. Before its first effect they become unreadable.
+
+Permissions do not stop root, so a script that runs as root lacks the files instead. Terraform keeps them, because an
+apply evaluates `fileexists` again, and the watch reports a provisioner's read afterwards.
 """
 
+import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TypeVar
@@ -30,7 +34,8 @@ def guarded(
     """Call `act`, and fail with a file's error if the unit opens it."""
     method = getattr(driver, "teardown", None) if operation is Operation.TEARDOWN else driver.execute
     only_plans = operation is Operation.PLAN or (operation is not Operation.NATIVE and hasattr(method, "confirms"))
-    guard = _Guard(errors, context.restore, may_have_effects=not only_plans)
+    removes = driver.kind == "Command" and os.geteuid() == 0
+    guard = _Guard(errors, context.restore, may_have_effects=not only_plans, removes=removes)
     context.restore, context.before_effects = guard.restore, guard.before_effects
     try:
         guard.start()
@@ -45,7 +50,10 @@ def guarded(
 
 
 class _Guard:
-    def __init__(self, errors: Mapping[Path, NylError], restore: Callable[[], object], may_have_effects: bool) -> None:
+    def __init__(
+        self, errors: Mapping[Path, NylError], restore: Callable[[], object], *, may_have_effects: bool, removes: bool
+    ) -> None:
+        self._removes = removes
         self._errors = errors
         self._restore = restore
         self._may_have_effects = may_have_effects
@@ -57,7 +65,10 @@ class _Guard:
         files = [file for file in self._errors if file.is_file() and not file.is_symlink()]
         self._watch = watch_opens(files)
         for file in files if self._may_have_effects or self._watch is None else ():
-            file.chmod(0)
+            if self._removes:
+                file.unlink()
+            else:
+                file.chmod(0)
 
     def stop(self) -> None:
         if self._watch is not None:

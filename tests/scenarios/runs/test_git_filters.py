@@ -47,7 +47,7 @@ def test_every_step_reads_the_filtered_content_and_none_is_stored(world: World) 
 @pytest.mark.parametrize(("smudge", "problem"), [("", "is not set up"), ("false", "failed")])
 def test_an_encrypted_file_fails_only_the_units_that_read_it(world: World, smudge: str, problem: str) -> None:
     encrypt(world, "*.env").write("app.env", SECRET).environment(allowUnprotectedSource=True)
-    listed = 'ls -l app.env | grep -e ^----------; test -z "$(git status --porcelain)"'
+    listed = 'test ! -r app.env; test ! -L app.env; test -z "$(git status --porcelain)"'
     world.unit("a", files=["app.env"], fingerprint="true").unit("b", script=listed)
     world.unit("c", script="cat app.env").initialise()
     clone = world.clone("locked")
