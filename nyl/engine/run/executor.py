@@ -319,10 +319,9 @@ class UnitExecutor(Struct, frozen=True):
 
     def _sink(self, unit: str, stack: ExitStack, is_setup: Callable[[], bool]) -> "Sink":
         log = stack.enter_context(self.logs.sink(self.environment, unit)) if self.logs else None
-        listener = self.invocation.workspace.listener
 
         def show(line: str) -> None:
-            listener(UnitOutput(self.environment, unit, line, is_setup()))
+            self.invocation.workspace.listener(UnitOutput(self.environment, unit, line, is_setup()))
             if log is not None:
                 log(line)
 

@@ -11,7 +11,7 @@ from tests.support.servers.kube_api import CERTIFICATE, KubeApi
 from tests.support.servers.workloads import GROUPS, now, settle
 
 _REFRESH = "argocd.argoproj.io/refresh"
-_PATIENCE_SECONDS = 120
+_PATIENCE_SECONDS = 200
 _T = TypeVar("_T")
 
 

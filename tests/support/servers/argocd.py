@@ -11,14 +11,16 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from http.client import HTTPException
 from pathlib import Path
 
 from tests.support.environment import TOOL_PATH, clean_environment
 from tests.support.servers.kube_api import KubeApi, definition, kube_api_server, running
-from tests.support.servers.workloads import run_workloads
+from tests.support.servers.workloads import now, run_workloads
 from tests.support.tools import tool
 
 ARGO = "/apis/argoproj.io/v1alpha1/namespaces/argocd"
@@ -75,6 +77,7 @@ def _argocd(directory: Path) -> Iterator[KubeApi]:
             variables = environ | {"ARGOCD_BINARY_NAME": name}
             stack.enter_context(running([argocd, *flags.split()], directory / f"{name}.log", variables))
         run_workloads(api)
+        threading.Thread(target=_hurry_deletions, args=(api,), daemon=True).start()
         _wait_for_port(8081, directory)
         yield api
 
@@ -100,6 +103,17 @@ def _install(api: KubeApi) -> None:
     }
     project = {"apiVersion": "argoproj.io/v1alpha1", "kind": "AppProject", "metadata": {"name": "default"}}
     api.request("POST", f"{ARGO}/appprojects", project | {"spec": everything})
+
+
+def _hurry_deletions(api: KubeApi) -> None:
+    """Touch Applications that are being deleted. Argo CD can otherwise miss a step until its next two-minute resync."""
+    with suppress(OSError, HTTPException):  # The server has stopped.
+        while True:
+            time.sleep(2)
+            for metadata in (item["metadata"] for item in api.get(f"{ARGO}/applications")["items"]):
+                if "deletionTimestamp" in metadata:
+                    touched = {"metadata": {"annotations": {"touched": now()}}}
+                    api.request("PATCH", f"{ARGO}/applications/{metadata['name']}", touched)
 
 
 def _wait_for_port(port: int, logs: Path) -> None:
