@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from nyl.core.diagnostics import Location
+from nyl.core.diagnostics import Location, NylError
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import RepositoryLocation
 from nyl.units.driver import Driver, ResolvedUnit
@@ -35,6 +35,8 @@ class Expansion:
     """Display names of resources that only one unit per environment may use."""
     pushes: tuple[PushedBranch, ...] = ()
     """These branches must not store nyl state."""
+    errors: tuple[NylError, ...] = ()
+    """Mistakes that do not prevent an execution. `nyl validate` rejects them, and other commands warn."""
 
 
 class Expands(Driver, Protocol):

@@ -250,6 +250,12 @@ def without_secrets(context: ExecutionContext, output: bytes) -> str:
     return context.readable(output)
 
 
+def show_progress(context: ExecutionContext, line: str) -> None:
+    """Print a masked line with the unit's output."""
+    if isinstance(context, UnitContext):
+        context.sink(context.readable(line.encode()))
+
+
 def _secrets_of(masker: Masker) -> Masker:
     return masker.secrets if isinstance(masker, DisplayMasker) else masker
 

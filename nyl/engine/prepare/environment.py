@@ -23,7 +23,14 @@ from nyl.engine.prepare.declaration_checks import check_environment_readable, un
 from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs, submodule_warnings
 from nyl.engine.prepare.sources import Source, UnitSources, snapshot_notice, uncommitted_notice
 from nyl.engine.prepare.state_refs import StateBranches
-from nyl.engine.prepare.units import CheckedUnit, ReferenceScope, Renderings, check_units, expand_units
+from nyl.engine.prepare.units import (
+    CheckedUnit,
+    ReferenceScope,
+    Renderings,
+    check_units,
+    expand_units,
+    expansion_errors,
+)
 from nyl.engine.prepare.validation import path_errors
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.rules.attempts import predates_clone_checkouts
@@ -117,7 +124,9 @@ class PreparedEnvironment(Struct, frozen=True):
     @property
     def notices(self) -> tuple[Diagnostic, ...]:
         """Notices about worktree snapshots, uncommitted changes, unreadable declarations and untracked inputs."""
+        mistakes = expansion_errors(self.name, self.rendered.rendering, self.rendered.expansions)
         return (
+            *(replace(mistake.diagnostic, severity=Severity.WARNING) for mistake in mistakes),
             *snapshot_notice(self.name, self.source),
             *self.uncommitted,
             *self.rendered.rendering.warnings,

@@ -259,6 +259,15 @@ def expand_units(
     return replace(rendering, units=units), expansions
 
 
+def expansion_errors(environment: str, rendering: Rendering, expansions: Mapping[str, Expansion]) -> list[NylError]:
+    """Return the mistakes that drivers found in specs that they can still execute."""
+    return [
+        error.at(rendering.units[name].location).about(environment=environment, unit=name)
+        for name, expansion in expansions.items()
+        for error in expansion.errors
+    ]
+
+
 def completions(environment: str, source: SourceProject | None) -> CompletionOf:
     """Return a function that computes completions."""
     return _Completions(environment, source, lambda driver, unit, project: driver.complete(unit, project))

@@ -24,6 +24,7 @@ from nyl.engine.prepare.units import (
     declared_inputs,
     environment_dependencies,
     expand_units,
+    expansion_errors,
     inputs_of,
 )
 from nyl.engine.rules.claims import Claimant, duplicate_errors
@@ -146,6 +147,8 @@ class ProjectCheck:
             problems = Problems()
             rendered = self._project.render_adding(environment, problems)
             expanded, expansions = expand_units(environment.name, rendered, self._driver_of, self._project, problems)
+            for error in expansion_errors(environment.name, expanded, expansions):
+                problems.add(error)
             self._renderings[environment.name] = (expanded, problems)
             self._expansions[environment.name] = expansions
         return self._renderings[environment.name]

@@ -109,7 +109,7 @@ class KubernetesPublicationDriver:
 
     @confirms
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
-        """Publish the tree, creating a commit only if it changed."""
+        """Publish the tree, creating a commit only if it changed. With `healthy`, wait for the rollout."""
         from nyl.units.publication.publish import execute
 
         return execute(unit, context)
@@ -140,7 +140,7 @@ class KubernetesPublicationDriver:
         return tear_down(unit, context, receipt, order)
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
-        """Check the published tree for drift."""
+        """Check the published tree for drift and, with `healthy`, its Applications' health."""
         from nyl.units.publication.publish import verify
 
         return verify(unit, context, receipt)

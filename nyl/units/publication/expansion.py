@@ -23,9 +23,11 @@ from nyl.kubernetes.declared.groups import render_groups
 from nyl.kubernetes.declared.targets import effective_target
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseAddress
 from nyl.project.loading.discovery import Project
-from nyl.project.units import REFERENCE_KEYS
+from nyl.project.units import REFERENCE_KEYS, unit_attestations
 from nyl.units.completion import Expansion, PushedBranch
 
+HEALTHY = "healthy"
+"""The attestation that the driver reports."""
 RELEASES = "releases"
 """Contains the target's references before resolution, and all effective values after it."""
 Releases = Mapping[str, Mapping[str, Any]]
@@ -54,11 +56,17 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
         )
     claims = (f"DeploymentTarget {spec['target']}",)
     pushes = tuple(_pushes(project, spec["target"]))
+    errors = tuple(_attestation_errors(spec, project))
     if not any(True for source in REFERENCE_KEYS for _ in written_bindings(document, source)):
-        return Expansion(spec, claims=claims, pushes=pushes)
+        return Expansion(spec, claims=claims, pushes=pushes, errors=errors)
 
     releases, types = _unit_references(project, spec["target"])
-    return Expansion({**spec, RELEASES: releases}, types, claims, pushes)
+    return Expansion({**spec, RELEASES: releases}, types, claims, pushes, errors)
+
+
+def attests_health(spec: Mapping[str, Any]) -> bool:
+    """Return whether a unit declares `healthy` as an attestation that its driver reports."""
+    return HEALTHY in _driver_attestations(spec)
 
 
 def source_paths(project: Project, target: str) -> list[str]:
@@ -73,6 +81,32 @@ def source_paths(project: Project, target: str) -> list[str]:
         if not group.source.is_remote:
             paths.append(group.source.path)
     return paths
+
+
+def _driver_attestations(spec: Mapping[str, Any]) -> list[str]:
+    return [name for name, declaration in unit_attestations(spec).items() if not declaration.external]
+
+
+def _attestation_errors(spec: Mapping[str, Any], project: Project) -> Iterator[NylError]:
+    """Yield an error for each declared attestation that could never pass."""
+    external = "add `from: external` and record it with `nyl attest`"
+    for name in _driver_attestations(spec):
+        if name != HEALTHY:
+            message = f"A KubernetesPublication cannot report attestation {name}. It reports only `{HEALTHY}`."
+            yield NylError(Code.RESOURCE_INVALID, message, f"rename it to `{HEALTHY}`, or {external}")
+        elif cluster := _cluster_without_context(project, spec["target"]):
+            message = f"Attestation {HEALTHY} requires `spec.live.context` on Cluster {cluster}, which runs Argo CD."
+            yield NylError(Code.RESOURCE_INVALID, message, f"set it to the cluster's kubeconfig context, or {external}")
+
+
+def _cluster_without_context(project: Project, target: str) -> str | None:
+    """Return the Cluster of a target's Argo CD if it has no `live.context`, unless the target is invalid."""
+    declarations = collect_declarations(project, Problems())
+    try:
+        cluster = effective_target(declarations, declared_target(project, target)).argocd_cluster
+    except NylError:
+        return None
+    return cluster if declarations.clusters[cluster].context is None else None
 
 
 def _pushes(project: Project, target: str) -> Iterator[PushedBranch]:

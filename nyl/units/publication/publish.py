@@ -14,30 +14,28 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
-from nyl.core.text import counted, enumerated
+from nyl.core.text import counted
 from nyl.kubernetes.declared.declarations import declared_target
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.inputs.sources import publication_bindings
 from nyl.kubernetes.model.index import IndexOwner
 from nyl.kubernetes.model.resources import DeploymentTarget
-from nyl.kubernetes.model.tree import RenderedTree, edits_of
+from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.publish import publish, published_update, update_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.outcomes import Failed, Outcome, Planned, PlanOutcome, Succeeded, Verified, VerifyOutcome
-from nyl.units.publication.expansion import RELEASES
+from nyl.units.publication.expansion import RELEASES, attests_health
 from nyl.units.publication.manifest_changes import destructions, manifest_diffs, resource_changes, resource_values
 from nyl.units.publication.rendering import UnitRendering, render_unit
 from nyl.units.publication.results import (
     NO_PROJECT,
     TREE,
-    described_owner,
     failure_from_error,
     format_error_reason,
     former_place,
-    index_digest,
     published_tree,
     refused_owner,
     refused_project,
@@ -62,6 +60,11 @@ class _Change(Struct, frozen=True):
 def execute(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Publish a unit's tree. Failures have no effect; a push that may have succeeded yields Uncertain."""
     outcome = _run(unit, context, lambda publication: publication.published())
+    if isinstance(outcome, Succeeded) and context.source is not None and attests_health(unit.spec):
+        from nyl.units.publication.rollout import await_rollout
+
+        receipt = replace(context.receipt, artifacts=outcome.artifacts)
+        return replace(outcome, attestations=await_rollout(unit, context, context.source, receipt))
     return replace(outcome, started=False) if isinstance(outcome, Failed) else outcome
 
 
@@ -111,16 +114,20 @@ def report_warnings(context: ExecutionContext, warnings: Iterable[Diagnostic]) -
 
 
 def verify(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
-    """Report drift if the tree is missing, has another owner or was modified outside nyl."""
+    """Report drift or, if there is none, the health that the unit attests."""
+    from nyl.units.publication.published_tree import read_tree
+
     source = context.source
     if source is None:
         return NO_PROJECT
     try:
-        target = declared_target(source.project, unit.spec["target"])
-        published = source.open_publication(target.publication)
-        drift = _drift(published, IndexOwner(unit.environment, receipt.uid or ""), receipt)
+        published, drift = read_tree(unit, source, receipt)
     except NylError as error:
         return failure_from_error(error)
+    if drift is None and attests_health(unit.spec):
+        from nyl.units.publication.rollout import verify_rollout
+
+        return verify_rollout(unit, context, source, published)
     return Verified(drift is not None, drift or "")
 
 
@@ -295,21 +302,3 @@ def _plan_lines(tree: RenderedTree, update: TreeUpdate) -> Iterator[str]:
     if changes.obstacles:
         yield f"conflicts with {counted(len(changes.obstacles), 'file')} not owned by nyl:"
         yield from list_changes("!", [str(obstacle) for obstacle in changes.obstacles])
-
-
-def _drift(published: PublishedFolder, own: IndexOwner, receipt: ReceiptFacts) -> str | None:
-    place, index = published.place, published.index
-    if published.commit is None:
-        return f"the branch {place} is gone"
-    if index is None:
-        return f"there is no tree in {place.prefix or 'the root'} on {place}"
-    if index.owner != own:
-        owner = described_owner(index.owner) if index.owner else "no unit"
-        return f"the tree in {place.prefix or 'the root'} on {place} is owned by {owner}"
-    edits = sorted(edits_of(index.files, published.digests(index.files.keys(), {})))
-    if edits:
-        return f"edited outside nyl on {place}: {enumerated(edits)}"
-    recorded = receipt.artifacts.get(TREE, {}).get("indexDigest")
-    if recorded not in (None, index_digest(published)):
-        return f"the index of the tree on {place} is not the one that was published"
-    return None

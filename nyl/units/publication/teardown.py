@@ -5,7 +5,7 @@ The index on the branch lists the files, so nothing is rendered. If the branch m
 
 import time
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cached_property, partial
 
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant, format_duration
@@ -15,9 +15,7 @@ from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.declared.declarations import declared_target
-from nyl.kubernetes.declared.targets import effective_target
-from nyl.kubernetes.publication.applications import published_applications
-from nyl.kubernetes.publication.branch import PublishedFolder
+from nyl.kubernetes.publication.applications import TreeApplication, published_applications
 from nyl.kubernetes.publication.publish import (
     Withdrawal,
     withdraw,
@@ -33,9 +31,11 @@ from nyl.units.outcomes import (
     TeardownOutcome,
     Waiting,
 )
+from nyl.units.publication.kubectl import Kubectl, argocd_context
 from nyl.units.publication.manifest_changes import destructions, resource_changes
 from nyl.units.publication.publish import destination_facts, list_changes
-from nyl.units.publication.published_tree import CurrentTree, check_cluster, current_tree, former_folder, keep_looking
+from nyl.units.publication.published_tree import CurrentTree, current_tree, former_folder
+from nyl.units.publication.removal import check_cluster, keep_looking
 from nyl.units.publication.results import NO_PROJECT, failure_from_error, retry_branch_races, retryable_failure
 from nyl.units.publication.waiting import (
     ClusterObservation,
@@ -150,17 +150,21 @@ class _Teardown:
         if tree.edits:
             return _edit_failure(tree)
         children = tree.children
-        if not children and tree.former_children == ():
-            return self._finish(Over("there were no Applications to wait for"), started=True)
         observes = self._policy.strategy is WaitStrategy.OBSERVE
+        # The catalog may still manage Applications that left the branch earlier.
+        watches_catalog = observes and _catalog(published_applications(tree.published)) is not None
+        if not children and tree.former_children == () and not watches_catalog:
+            return self._finish(Over("there were no Applications to wait for"), started=True)
         # Query first: without a catalog Application, the removal leaves nothing that identifies the cluster.
-        is_seen = observes and bool(children) and not self._check_cluster(tree.published)
+        is_seen = (
+            observes and bool(children) and not check_cluster(self._kubectl, published_applications(tree.published))
+        )
         if children:
             self._withdraw(tree, withdrawal_of_applications(tree.index, children))
         # Otherwise an earlier attempt removed them but was not recorded.
         wait = Wait(self._now(), tuple(str(child) for child in children or tree.former_children or ()))
         if is_seen:
-            wait = replace(wait, seen_in=self._cluster or "")
+            wait = replace(wait, seen_in=self._kubectl.cluster or "")
         # Record the wait before observing, so that the Applications' names cannot be lost.
         return Waiting(
             why_it_waits(self._policy, wait, None, self._confirm_command.line), wait.progress, again=observes
@@ -178,17 +182,9 @@ class _Teardown:
         return Waiting(result.confirmed, replace(wait, confirmed=result.confirmed).progress, again=True)
 
     def _observe(self, wait: Wait) -> tuple[Wait, ClusterObservation | None]:
-        if self._policy.strategy is not WaitStrategy.OBSERVE or wait.confirmed or not wait.applications:
+        if self._policy.strategy is not WaitStrategy.OBSERVE or wait.confirmed:
             return wait, None
-        cluster = self._cluster
-        problem = "" if wait.seen_in == cluster else self._check_cluster()
-        if problem:
-            status = ClusterObservation(problem=problem)
-        else:
-            wait = replace(wait, seen_in=cluster or "")
-            wanted = self._policy.duration.total_seconds() if self._policy.duration else 0
-            seconds = max(0.0, min(wanted, self._unit.timeout.total_seconds() - _RESERVED_SECONDS))
-            status = keep_looking(self._context, cluster, wait.applications, seconds)
+        wait, status = self._watch(wait)
         if status.problem:
             self._context.warn(
                 f"Cannot check whether the Applications of {self._unit.spec['target']} were deleted: {status.problem}.",
@@ -200,23 +196,26 @@ class _Teardown:
             )
         return wait, status
 
-    def _check_cluster(self, published: PublishedFolder | None = None) -> str:
-        """Return '' if the cluster deploys this tree, or else the problem. `published` defaults to the receipt's."""
+    def _watch(self, wait: Wait) -> tuple[Wait, ClusterObservation]:
+        """Watch the cluster if it is the one that deploys the tree."""
         try:
-            if published is None:
-                target = declared_target(self._source.project, self._unit.spec["target"])
-                head = self._source.open_publication(target.publication)
-                published = former_folder(head, self._receipt) or head
-            return check_cluster(self._context, self._cluster, published_applications(published))
+            head = self._source.open_publication(
+                declared_target(self._source.project, self._unit.spec["target"]).publication
+            )
+            applications = published_applications(former_folder(head, self._receipt) or head)
         except NylError as error:
-            return error.diagnostic.message.rstrip(".")
+            return wait, ClusterObservation(problem=error.diagnostic.message.rstrip("."))
+        kubectl = self._kubectl
+        if wait.seen_in != kubectl.cluster and (problem := check_cluster(kubectl, applications)):
+            return wait, ClusterObservation(problem=problem)
+        wanted = self._policy.duration.total_seconds() if self._policy.duration else 0
+        until = time.monotonic() + min(wanted, self._unit.timeout.total_seconds() - _RESERVED_SECONDS)
+        awaited, status = keep_looking(kubectl, wait.applications, _catalog(applications), until)
+        return replace(wait, applications=awaited, seen_in=kubectl.cluster or ""), status
 
-    @property
-    def _cluster(self) -> str | None:
-        """The kubeconfig context of the cluster that runs Argo CD."""
-        declarations = self._source.session.declarations
-        target = declared_target(self._source.project, self._unit.spec["target"])
-        return declarations.clusters[effective_target(declarations, target).argocd_cluster].context
+    @cached_property
+    def _kubectl(self) -> Kubectl:
+        return Kubectl(self._context, argocd_context(self._source, self._unit.spec["target"]))
 
     def _finish(self, result: Over, *, started: bool) -> TeardownOutcome:
         """Remove the rest of the tree."""
@@ -246,6 +245,10 @@ class _Teardown:
 
     def _now(self) -> Instant:
         return Instant(self._source.committer().seconds * 1_000_000_000)
+
+
+def _catalog(applications: list[TreeApplication]) -> TreeApplication | None:
+    return next((application for application in applications if application.is_catalog), None)
 
 
 def _removed(result: Over, leftovers: str) -> Removed:

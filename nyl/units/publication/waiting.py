@@ -95,6 +95,10 @@ class ClusterObservation(Struct, frozen=True):
     """The Applications that still exist."""
     problem: str = ""
     """The error message if the query failed."""
+    obstacles: tuple[str, ...] = ()
+    """The reasons that Argo CD cannot delete them, each with its fix."""
+    has_catalog: bool = False
+    """Whether the catalog Application was found. If so, `left` includes every Application that it manages."""
 
 
 def wait_policy(spec: Mapping[str, Any]) -> WaitPolicy:
@@ -118,7 +122,9 @@ def over_by_order(wait: Wait | None, order: TeardownOrder) -> Over | None:
     if order.confirm_removed:
         return Over()
     if order.allow_incomplete:
-        applications = f"of {_describe(wait.applications)}" if wait and wait.applications else "of its Applications"
+        applications = (
+            f"of {describe_applications(wait.applications)}" if wait and wait.applications else "of its Applications"
+        )
         return Over(incomplete=f"Argo CD may not have removed the workloads {applications}")
     return None
 
@@ -130,9 +136,12 @@ def over_by_policy(policy: WaitPolicy, wait: Wait, now: Instant, seen: ClusterOb
     if policy.strategy is WaitStrategy.DELAY and now >= _deadline(policy, wait):
         waited = format_duration(policy.duration or timedelta())
         return Over(f"the delay of {waited} since {wait.since.iso_seconds()} is over")
-    if policy.strategy is WaitStrategy.OBSERVE and wait.applications and seen and not (seen.left or seen.problem):
-        return Over(f"observed: {_describe(wait.applications)} {'is' if len(wait.applications) == 1 else 'are'} gone")
-    return None
+    if policy.strategy is not WaitStrategy.OBSERVE or seen is None or seen.left or seen.problem:
+        return None
+    if wait.applications:
+        verb = "is" if len(wait.applications) == 1 else "are"
+        return Over(f"observed: {describe_applications(wait.applications)} {verb} gone")
+    return Over("observed: the catalog Application manages no other Applications") if seen.has_catalog else None
 
 
 def why_it_waits(policy: WaitPolicy, wait: Wait, seen: ClusterObservation | None, confirm: str) -> str:
@@ -144,20 +153,22 @@ def why_it_waits(policy: WaitPolicy, wait: Wait, seen: ClusterObservation | None
     hint = f"`{confirm}` ends the wait once they are gone"
     if policy.strategy is WaitStrategy.DELAY:
         until = _deadline(policy, wait).iso_seconds()
-        return f"waits {since} until {until} for Argo CD to remove {_describe(wait.applications)}; {hint}"
+        return f"waits {since} until {until} for Argo CD to remove {describe_applications(wait.applications)}; {hint}"
     if policy.strategy is WaitStrategy.OBSERVE and seen is not None:
         if seen.problem:
             return f"waits {since}; it could not be seen whether its Applications are gone: {seen.problem}; {hint}"
         if seen.left:
-            return f"waits {since} for Argo CD to remove {_describe(seen.left)}; {hint}"
-    return f"waits {since} for confirmation that Argo CD removed {_describe(wait.applications)}; {hint}"
+            waits = f"waits {since} for Argo CD to remove {describe_applications(seen.left)}"
+            return "; ".join((waits, *seen.obstacles[:_MAX_LISTED], hint))
+    return f"waits {since} for confirmation that Argo CD removed {describe_applications(wait.applications)}; {hint}"
 
 
 def _deadline(policy: WaitPolicy, wait: Wait) -> Instant:
     return wait.since + (policy.duration or timedelta())
 
 
-def _describe(applications: tuple[str, ...]) -> str:
+def describe_applications(applications: tuple[str, ...]) -> str:
+    """Count Applications, and name the first few."""
     if not applications:
         return "its Applications"
     return f"{counted(len(applications), 'Application')} ({enumerated(applications, _MAX_LISTED)})"

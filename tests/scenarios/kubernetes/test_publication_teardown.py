@@ -5,12 +5,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.faults.crashes import die_in
-from tests.support.kubernetes.argocd import Applications
-from tests.support.kubernetes.project import CLUSTER, GROUP
-from tests.support.kubernetes.tools import kubectl, tool_path
+from tests.support.kubernetes.project import GROUP
 from tests.support.process.forks import KILLED, Faults, Forks
 from tests.support.process.processes import Invocation
-from tests.support.servers.kube_api import CONTEXT, KubeApi
 from tests.support.worlds.copies import copied
 from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.trees import SETTINGS
@@ -225,25 +222,6 @@ def test_an_environment_is_torn_down_whole_with_a_wait_on_its_way(declared: Publ
     last = torn(declared, "--all", "--confirm-removed")
     assert results(last) == {"free": "held", "kubernetes": "removed", "image": "removed"}
     assert files(declared) == {"README.md", "prod/notes.txt"}
-
-
-def test_the_applications_are_observed_in_the_cluster_of_argo_cd(declared: PublicationWorld, kube_api: KubeApi) -> None:
-    declared.write("cluster.yaml", CLUSTER + f"  live: {{context: {CONTEXT}}}\n")
-    declared.publication(teardownWait={"strategy": "observe"}, approval={"mode": "manual", "bind": "plan"})
-    declared.commit("Observe")
-    declared.reconcile("--approve", "kubernetes", exits=(0, 2))
-    declared.environ["PATH"] = tool_path(kubectl()) + ":" + declared.environ["PATH"]
-    cluster = Applications(kube_api, Path(declared.environ["HOME"]) / ".kube/config")
-    cluster.create([declared.published(WEB), declared.published(OWN)])
-    unapproved = torn(declared, "--unit", "kubernetes", exits=2)
-    assert results(unapproved) == {"kubernetes": "pending-teardown"}
-    digest = declared.plan("--teardown", "--all").unit("kubernetes")["changeDigest"]
-    waits = torn(declared, "--unit", "kubernetes", "--approve", f"kubernetes={digest}", exits=2)
-    assert "for Argo CD to remove 1 Application (argocd/web)" in waits.unit("kubernetes")["detail"]
-    cluster.delete("web")
-    done = torn(declared, "--unit", "kubernetes")
-    assert results(done) == {"kubernetes": "removed"}
-    assert 'confirmedRemoval: {"kubernetes":"observed: 1 Application (argocd/web) is gone"}' in declared.message()
 
 
 def test_another_source_locates_the_tree_when_the_recorded_one_is_missing(declared: PublicationWorld) -> None:

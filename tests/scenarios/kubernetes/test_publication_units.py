@@ -223,3 +223,14 @@ def test_every_command_warns_about_a_renamed_release(tmp_path: Path) -> None:
             (warning,) = (item for item in report.diagnostics if item["code"] == "NYL-OBJECT-MOVED")
             assert warning["message"].startswith(f"Application argocd/{name} takes over 2 objects from ")
             assert "Namespace web, ConfigMap web/settings" in warning["message"]
+
+
+def test_an_attestation_that_cannot_pass_is_invalid_but_does_not_stop_a_publication(tmp_path: Path) -> None:
+    world = PublicationWorld(tmp_path)
+    world.publication(attestations=[{"name": "healthy", "from": "external"}]).initialise().nyl("validate")
+    world.publication(attestations=[{"name": "healthy"}, {"name": "smoke"}]).commit()
+    rejected = world.nyl("validate", exits=1).stderr
+    assert "requires `spec.live.context` on Cluster" in rejected
+    assert "cannot report attestation smoke" in rejected
+    published = world.reconcile()
+    assert (published.verdicts()["kubernetes"], "NYL-RESOURCE-INVALID" in published.codes) == ("executed", True)

@@ -1,8 +1,6 @@
 """Page Deletion and holds, Publication teardown waits: `observe` looks for Applications with kubectl."""
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -39,65 +37,31 @@ def cluster(bench: TeardownBench, kube_api: KubeApi) -> Applications:
     return cluster
 
 
-def record_verbs(
-    bench: TeardownBench, monkeypatch: pytest.MonkeyPatch, before_wait: Callable[[], object] = tuple
-) -> list[str]:
-    """Return a list that receives the verb of each kubectl call."""
-    verbs: list[str] = []
-    run = bench.context.run
-
-    def recording(argv: list[str], **options: Any) -> Any:
-        verbs.append(argv[3])
-        if argv[3] == "wait":
-            before_wait()
-        return run(argv, **options)
-
-    monkeypatch.setattr(bench.context, "run", recording)
-    return verbs
+def test_the_wait_is_limited_by_the_duration_and_the_unit_timeout(bench: TeardownBench, cluster: Applications) -> None:
+    assert isinstance(bench.down({"strategy": "observe", "duration": "1s"}), Waiting)
+    assert isinstance(bench.down({"strategy": "observe", "duration": "7d"}, seconds=25), Waiting)
 
 
-def test_it_waits_until_the_applications_are_deleted_and_reports_which_are_left(
-    bench: TeardownBench, cluster: Applications
-) -> None:
-    waits = bench.down(OBSERVE)
-    assert isinstance(waits, Waiting)
-    assert "for Argo CD to remove 2 Applications (argocd/api, argocd/web)" in waits.reason
+def test_a_role_that_may_only_get_applications_is_enough(bench: TeardownBench, cluster: Applications) -> None:
+    cluster.api.grant("argocd", "applications", "get")
+    cluster.api.write_kubeconfig(bench.kubeconfig, GUEST)
     cluster.delete("api")
     waits = bench.down(OBSERVE)
     assert isinstance(waits, Waiting)
     assert "for Argo CD to remove 1 Application (argocd/web)" in waits.reason
-    cluster.delete("web")
-    assert bench.down(OBSERVE) == Removed(confirmed=GONE)
-    assert bench.files == frozenset()
-
-
-def test_with_a_duration_one_run_waits_for_the_deletion(
-    bench: TeardownBench, cluster: Applications, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    verbs = record_verbs(bench, monkeypatch, cluster.delete)
-    assert bench.down(PATIENT) == Removed(confirmed=GONE)
-    assert verbs == ["get", "wait", "get"]
-
-
-def test_the_wait_is_limited_by_the_duration_and_the_unit_timeout(
-    bench: TeardownBench, cluster: Applications, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert isinstance(bench.down({"strategy": "observe", "duration": "1s"}), Waiting)
-    verbs = record_verbs(bench, monkeypatch)
-    assert isinstance(bench.down({"strategy": "observe", "duration": "7d"}, seconds=25), Waiting)
-    assert verbs == ["get"]
-
-
-def test_without_permission_to_watch_it_does_not_poll(
-    bench: TeardownBench, cluster: Applications, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster.api.grant("argocd", "applications", "get")
-    cluster.api.write_kubeconfig(bench.kubeconfig, GUEST)
-    verbs = record_verbs(bench, monkeypatch)
-    assert isinstance(bench.down({"strategy": "observe", "duration": "1s"}), Waiting)
-    assert verbs.count("get") <= 2
     cluster.delete()
-    assert isinstance(bench.down(PATIENT), Removed)
+    assert bench.down(PATIENT) == Removed(confirmed=GONE)
+
+
+def test_a_role_that_cannot_read_the_catalog_is_enough(bench: TeardownBench, kube_api: KubeApi) -> None:
+    namespace = kube_api.unique_name()
+    kube_api.create_namespace(namespace)
+    Applications(kube_api, bench.kubeconfig)
+    kube_api.grant(namespace, "applications", "get")
+    kube_api.write_kubeconfig(bench.kubeconfig, GUEST)
+    bench.progress = {"since": "2026-09-21T10:00:00Z", "applications": [f"{namespace}/web"], "seenIn": CONTEXT}
+    assert isinstance(bench.down(OBSERVE), Removed)
+    assert "does not wait for earlier removals" in bench.context.warnings[-1].message
 
 
 @pytest.mark.parametrize("other", [None, "deploy.git", "targetRevision: deploy", "path: prod"])

@@ -1,0 +1,190 @@
+"""Read and refresh Argo CD's Applications with kubectl. Applications are named `<namespace>/<name>`."""
+
+import json
+import select
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from enum import IntEnum
+from typing import Any
+
+import msgspec
+
+from nyl.core.tool_result import ToolResult
+from nyl.kubernetes.declared.declarations import declared_target
+from nyl.kubernetes.declared.targets import effective_target
+from nyl.units.context import show_progress
+from nyl.units.driver import ExecutionContext
+from nyl.units.publication.live import REFRESH, LiveApplication
+from nyl.units.source_project import SourceProject
+
+_RESOURCE = "applications.v1alpha1.argoproj.io"
+"""Without the version, kubectl discards its discovery cache in every call."""
+_BATCH_SIZE = 50
+"""All names must fit on kubectl's command line."""
+_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS, _PAUSE_FACTOR = 0.5, 5.0, 1.3
+_ACCESS = (
+    "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.passthrough` if you use it"
+)
+
+
+class QueryFailed(Exception):
+    """kubectl did not return the Applications. The message is a clause."""
+
+    def __init__(self, problem: str, fix: str = _ACCESS) -> None:
+        super().__init__(problem)
+        self.fix = fix
+
+
+class QueryTooWide(QueryFailed):
+    """The query was denied or its response was too large, so one for fewer Applications may succeed."""
+
+
+class _Scope(IntEnum):
+    """The Applications that one request reads."""
+
+    CLUSTER = 0
+    NAMESPACE = 1
+    APPLICATION = 2
+
+
+class Kubectl:
+    """A client for the cluster that runs Argo CD. `cluster` is its kubeconfig context."""
+
+    def __init__(self, context: ExecutionContext, cluster: str | None) -> None:
+        self.context = context
+        self.cluster = cluster
+        self._scope = _Scope.CLUSTER
+        self._may_refresh = True
+
+    def read(self, names: Collection[str], catalog: str = "") -> dict[str, LiveApplication]:
+        """Return the Applications that exist among `names`, `catalog` and its children. Raises QueryFailed.
+
+        This takes one request if the role may list them. Otherwise it takes one per namespace or Application.
+        """
+        wanted = {*names, catalog} - {""}
+        objects = self._objects(wanted)
+        children = set(_parse(catalog, objects[catalog]).children) if catalog in objects else set()
+        listed = set() if self._scope is _Scope.APPLICATION else _by_namespace(wanted).keys()
+        with suppress(QueryTooWide):  # The role need not cover the namespaces that the tree has left.
+            objects |= self._objects({name for name in children - wanted if name.partition("/")[0] not in listed})
+        return {name: _parse(name, objects[name]) for name in sorted(wanted | children) if name in objects}
+
+    def refresh(self, names: Collection[str]) -> bool:
+        """Make Argo CD read the branch now instead of at its next poll. Return whether the role may do that."""
+        for namespace, resources in _batches(names) if self._may_refresh else ():
+            try:
+                self._run("annotate", f"--namespace={namespace}", "--overwrite", "--", *resources, f"{REFRESH}=normal")
+            except QueryFailed:
+                self._may_refresh = False
+                show_progress(self.context, "Cannot request a refresh, so Argo CD may take some minutes to start")
+                break
+        return self._may_refresh
+
+    def _objects(self, names: Collection[str]) -> dict[str, Any]:
+        """Read at least these Applications, in the widest scope that has not been denied."""
+        namespaces = _by_namespace(names)
+        scope = self._scope if len(namespaces) > 1 else max(self._scope, _Scope.NAMESPACE)
+        if scope is _Scope.CLUSTER:
+            queries = [["--all-namespaces"]]
+        elif scope is _Scope.NAMESPACE:
+            queries = [[f"--namespace={namespace}"] for namespace in namespaces]
+        else:
+            queries = [[f"--namespace={each}", "--ignore-not-found", "--", *batch] for each, batch in _batches(names)]
+        try:
+            kind = [] if scope is _Scope.APPLICATION else [_RESOURCE, "--chunk-size=0"]
+            outputs = [self._run("get", "--output=json", *kind, *query) for query in queries]
+        except QueryTooWide:
+            if scope is _Scope.APPLICATION:
+                raise
+            self._scope = _Scope(scope + 1)
+            show_progress(self.context, f"Reading each {self._scope.name.capitalize()} separately instead")
+            return self._objects(names)
+        try:
+            return {name: item for output in outputs for name, item in _items(output)}
+        except ValueError:
+            raise QueryFailed("kubectl did not return a list of Applications") from None
+
+    def _run(self, verb: str, *arguments: str) -> bytes:
+        if self.cluster is None:
+            fix = "set `spec.live.context` on the Cluster that runs Argo CD"
+            raise QueryFailed("the Cluster of its Argo CD has no live.context to look with", fix)
+        command = ["kubectl", f"--context={self.cluster}", "--request-timeout=30s", verb, *arguments]
+        result = self.context.run(command, capture_stdout=True)
+        _check(result)
+        return result.stdout
+
+
+def argocd_context(source: SourceProject, target: str) -> str | None:
+    """Return the kubeconfig context of the cluster that runs a target's Argo CD. Raises NylError."""
+    declarations = source.session.declarations
+    effective = effective_target(declarations, declared_target(source.project, target))
+    return declarations.clusters[effective.argocd_cluster].context
+
+
+def polls(context: ExecutionContext, until: float) -> Iterator[None]:
+    """Yield immediately, and then after each pause, until the run is cancelled or `time.monotonic()` is `until`."""
+    pause, cancelled = _FIRST_PAUSE_SECONDS, select.poll()
+    cancelled.register(context.cancellation.requested.fileno(), select.POLLIN)
+    yield
+    while (rest := until - time.monotonic()) > 0 and not cancelled.poll(min(pause, rest) * 1000):
+        yield
+        pause = min(pause * _PAUSE_FACTOR, _LONGEST_PAUSE_SECONDS)
+
+
+def _by_namespace(names: Collection[str]) -> dict[str, list[str]]:
+    resources: dict[str, list[str]] = {}
+    for application in sorted(names):
+        namespace, _, name = application.partition("/")
+        resources.setdefault(namespace, []).append(f"{_RESOURCE}/{name}")
+    return resources
+
+
+def _batches(names: Collection[str]) -> Iterator[tuple[str, Sequence[str]]]:
+    for namespace, resources in _by_namespace(names).items():
+        for start in range(0, len(resources), _BATCH_SIZE):
+            yield namespace, resources[start : start + _BATCH_SIZE]
+
+
+def _check(result: ToolResult) -> None:
+    if result.missing:
+        raise QueryFailed("there is no kubectl on the PATH of the unit", "install kubectl")
+    if result.start_error is not None:
+        raise QueryFailed(f"kubectl cannot be started: {result.start_error}", "install kubectl again")
+    if result.cancelled:
+        raise QueryFailed("the run was cancelled")
+    if result.timed_out:
+        raise QueryFailed("the time of the unit was over before kubectl answered", "increase the unit's `timeout`")
+    if result.exit_code != 0:
+        detail = f": {result.last_line}" if result.last_line else ""
+        ending = f"exit code {result.exit_code}" if result.signal is None else "a signal"
+        if "(Forbidden)" in result.last_line:
+            fix = "grant `get` and `list` on `applications.argoproj.io` in the Applications' namespaces"
+            raise QueryTooWide(f"kubectl ended with {ending}{detail}", fix)
+        raise QueryFailed(f"kubectl ended with {ending}{detail}")
+    if result.truncated:
+        raise QueryTooWide("kubectl printed more than nyl reads")
+
+
+def _items(output: bytes) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Parse kubectl's output, which is empty, one object or a list. Raises ValueError."""
+    if not output.strip():
+        return
+    document = json.loads(output)
+    if not isinstance(document, Mapping):
+        raise ValueError("the output is not an object")
+    items: Any = document.get("items") if str(document.get("kind", "")).endswith("List") else [document]
+    if not isinstance(items, list):
+        raise ValueError("`items` is not a list")
+    for item in items:
+        metadata = item.get("metadata") if isinstance(item, Mapping) else None
+        if not isinstance(metadata, Mapping) or not isinstance(metadata.get("name"), str):
+            raise ValueError("an object has no name")
+        yield f"{metadata.get('namespace')}/{metadata['name']}", item
+
+
+def _parse(name: str, item: Mapping[str, Any]) -> LiveApplication:
+    try:
+        return msgspec.convert(item, LiveApplication)
+    except msgspec.ValidationError as error:
+        raise QueryFailed(f"Application {name} is invalid: {error}", "correct it in the cluster") from None

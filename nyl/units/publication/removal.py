@@ -1,0 +1,78 @@
+"""Watch the cluster until Argo CD has deleted a tree's Applications."""
+
+from collections.abc import Collection, Sequence
+
+from nyl.kubernetes.publication.applications import TreeApplication
+from nyl.units.context import show_progress
+from nyl.units.publication.kubectl import Kubectl, QueryFailed, QueryTooWide, polls
+from nyl.units.publication.live import deletion_obstacles
+from nyl.units.publication.waiting import ClusterObservation, describe_applications
+
+
+def check_cluster(kubectl: Kubectl, applications: Sequence[TreeApplication]) -> str:
+    """Return '' if the cluster has one of a tree's Applications with its published source, or else the problem."""
+    catalog = [application for application in applications if application.is_catalog]
+    children = [application for application in applications if not application.is_catalog]
+    problems = []
+    for group in filter(None, (catalog, children)):
+        sources = {str(application): application.source for application in group}
+        try:
+            if any(live.source == sources[name] for name, live in kubectl.read(sources).items()):
+                return ""
+            problems.append(f"context {kubectl.cluster} has no Application {group[0]} that syncs {group[0].source}")
+        except QueryFailed as error:
+            problems.append(str(error))
+    return problems[0] if problems else "the branch no longer contains the tree's Applications"
+
+
+def look(kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication | None) -> ClusterObservation:
+    """Find which Applications remain: those of `applications` that exist, and those that the catalog manages.
+
+    The catalog also lists those whose earlier removal is stuck, and those that it may still create from an old commit.
+    Raises QueryFailed.
+    """
+    live = kubectl.read(applications, str(catalog or ""))
+    found = live.get(str(catalog))
+    parents = [found] if catalog and found and found.source == catalog.source else []
+    left = sorted({*(live.keys() & applications), *(name for parent in parents for name in parent.children)})
+    watched = (*parents, *(live[name] for name in left if name in live))
+    obstacles = (f"{each.problem}: {each.fix}" for application in watched for each in deletion_obstacles(application))
+    return ClusterObservation(tuple(left), obstacles=tuple(obstacles), has_catalog=bool(parents))
+
+
+def keep_looking(
+    kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication | None, until: float
+) -> tuple[tuple[str, ...], ClusterObservation]:
+    """Poll until the Applications are deleted, `time.monotonic()` is `until`, or a query fails.
+
+    Return all Applications that were awaited, including the catalog's, and the last observation.
+    """
+    awaited, shown = dict.fromkeys(applications), set[str]()
+    for _ in polls(kubectl.context, until):
+        try:
+            status = look(kubectl, awaited, catalog)
+        except QueryFailed as error:
+            if isinstance(error, QueryTooWide) and catalog and awaited:
+                return _without_catalog(kubectl, awaited, catalog, until)
+            return tuple(awaited), ClusterObservation(problem=str(error))
+        awaited |= dict.fromkeys(status.left)
+        if not status.left:
+            break
+        for line in (f"Waiting for Argo CD to remove {describe_applications(status.left)}", *status.obstacles):
+            if line not in shown:
+                shown.add(line)
+                show_progress(kubectl.context, line)
+    return tuple(awaited), status
+
+
+def _without_catalog(
+    kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication, until: float
+) -> tuple[tuple[str, ...], ClusterObservation]:
+    """Continue with a role that may cover only the namespaces of the other Applications."""
+    awaited, status = keep_looking(kubectl, applications, None, until)
+    if not status.problem:
+        kubectl.context.warn(
+            f"Cannot read Application {catalog}, so the teardown does not wait for earlier removals.",
+            f"grant `get` on `applications.argoproj.io` in the namespace {catalog.namespace}",
+        )
+    return awaited, status
