@@ -71,6 +71,8 @@ class Index:
     """None without a repository URL and in older indexes. Not compared: recording it needs no publication."""
     kept: Mapping[str, str] = field(default_factory=dict)
     """Like `files`, for the directories of removed Applications with delete hooks. Anyone may delete these files."""
+    last_applications: tuple[str, ...] = ()
+    """If the tree no longer has Applications, those that it had last. Argo CD may still be deleting them."""
 
     @property
     def paths(self) -> set[str]:
@@ -97,6 +99,8 @@ def encode(index: Index) -> bytes:
     }
     if index.kept:
         data["kept"] = dict(index.kept)
+    if index.last_applications:
+        data["lastApplications"] = list(index.last_applications)
     # A local path would make the index differ between machines. `inputs` and the commit then identify the project.
     if index.project is not None and "://" in (index.project.repository or ""):
         data["project"] = {"path": index.project.path, "repository": index.project.repository}
@@ -136,6 +140,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
         owner=_owner(owner) if owner is not None else None,
         project=ProjectIdentity(project.text("path"), project.optional_text("repository")) if project else None,
         kept=fields.digests("kept", _is_file) if "kept" in fields.raw else {},
+        last_applications=fields.texts("lastApplications"),
     )
 
 
@@ -192,6 +197,12 @@ class _Fields:
 
     def optional_text(self, name: str) -> str | None:
         return self.text(name) if self.raw.get(name) is not None else None
+
+    def texts(self, name: str) -> tuple[str, ...]:
+        values = self.raw.get(name, [])
+        if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
+            _reject(self._place, f"`{name}` must be a list of strings")
+        return tuple(values)
 
     def commit(self, name: str) -> str | None:
         value = self.optional_text(name)

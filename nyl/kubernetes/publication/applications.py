@@ -101,6 +101,11 @@ class TreeFiles(Struct, frozen=True, dict=True):
                 contents[application][path.removeprefix(f"{application.directory}/")] = path
         return contents
 
+    @property
+    def children(self) -> list[TreeApplication]:
+        """The Applications except the catalog, sorted by name."""
+        return sorted((each for each in self.applications.values() if not each.is_catalog), key=str)
+
     @cached_property
     def projects(self) -> Mapping[str, Manifest]:
         """The AppProjects by name."""
@@ -110,8 +115,7 @@ class TreeFiles(Struct, frozen=True, dict=True):
     @property
     def confirming(self) -> tuple[str, ...]:
         """The Applications, except the catalog, that Argo CD deletes only after a confirmation."""
-        children = (application for application in self.applications.values() if not application.is_catalog)
-        return tuple(sorted(str(child) for child in children if self.needing_confirmation(child)))
+        return tuple(str(child) for child in self.children if self.needing_confirmation(child))
 
     def owner(self, path: str) -> TreeApplication | None:
         """Return the Application that syncs a path, whether or not the file exists."""

@@ -18,7 +18,7 @@ from nyl.kubernetes.model.index import Index, IndexOwner, IndexPublication, same
 from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import DesiredFiles, ExistingFiles, RenderedTree, TreeChanges, tree_changes
-from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
+from nyl.kubernetes.publication.applications import APPLICATIONS_DIRECTORY, ReadFiles, TreeFiles
 from nyl.kubernetes.publication.removals import outliving_files
 from nyl.project.unreadable import Cause, Unreadable
 
@@ -73,13 +73,14 @@ def tree_update(
     if found is not None and found.target != target.name:
         raise foreign_tree(place, found.target, target)
     owned, new = found.files if found else {}, TreeFiles.rendered(tree)
-    outliving = outliving_files(TreeFiles(owned.keys(), read, found.publication.prefix), new) if found else set()
+    old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
+    outliving = outliving_files(old, new)
     kept = {path: digest for path, digest in (found.kept if found else {}).items() if path in present.digests}
     # An Application that syncs a kept directory again must find only its own files there.
     reclaimed = {path: present.digests[path] for path in kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, outliving), {**owned, **reclaimed}, present)
     kept = {path: kept[path] for path in kept.keys() - reclaimed} | {path: owned[path] for path in outliving}
-    index = replace(_index(tree, changes, owner), kept=kept)
+    index = replace(_index(tree, changes, owner), kept=kept, last_applications=_last_applications(found, old, new))
     is_same = found is not None and same_tree(found, index)
     leaving = (*changes.removed, *outliving)
     unreadable = tree.missing_sources or tuple(_unreadable_removals(tree, found, leaving) if found else ())
@@ -97,6 +98,13 @@ def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
         "first",
         location=target.location,
     )
+
+
+def _last_applications(found: Index | None, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    # A tree has at most one catalog, so most need not be parsed.
+    if found is None or sum(path.startswith(APPLICATIONS_DIRECTORY) for path in new.paths) > 1 or new.children:
+        return ()
+    return tuple(map(str, old.children)) or found.last_applications
 
 
 def _desired_files(tree: RenderedTree, outliving: set[str]) -> DesiredFiles:

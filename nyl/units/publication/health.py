@@ -6,10 +6,9 @@ from enum import IntEnum
 from msgspec import Struct
 
 from nyl.core.text import enumerated
-from nyl.kubernetes.publication.applications import TreeApplication
+from nyl.kubernetes.publication.applications import BOOTSTRAP_COMMAND, TreeApplication
 from nyl.units.publication.live import REFRESH, LiveApplication, Obstacle, deletion_obstacles, one_line
 
-_APPLY = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f"
 _MAX_LISTED = 3
 
 
@@ -73,7 +72,7 @@ def _absent_tree(published: Sequence[TreeApplication], live: Mapping[str, LiveAp
     root = roots[0]
     prefix = root.source.path.removesuffix(root.directory)
     problem = f"the cluster has no Application {root} that syncs {root.source}"
-    fix = f"check `live.context`, or check out {root.source.branch} and run `{_APPLY} {prefix}{root.file}`"
+    fix = f"check `live.context`, or check out {root.source.branch} and run `{BOOTSTRAP_COMMAND} {prefix}{root.file}`"
     return Finding(str(root), State.BLOCKED, Obstacle(problem, fix))
 
 
@@ -137,6 +136,8 @@ def _out_of_sync(live: LiveApplication) -> tuple[State, Obstacle]:
         return State.BLOCKED, Obstacle(_described(live, "is OutOfSync and has no automated sync", names).problem, fix)
     if pruned and pruned == differing and not automation.get("prune"):
         return State.BLOCKED, Obstacle(_described(live, "does not prune automatically", names).problem, fix)
+    if pruned and len(pruned) == len(live.status.resources) and not automation.get("allowEmpty"):
+        return State.BLOCKED, Obstacle(_described(live, "does not prune its last objects", names).problem, fix)
     return State.PROGRESSING, _described(live, "is OutOfSync", names)
 
 

@@ -1,9 +1,11 @@
 """Watch the cluster until Argo CD has deleted a tree's Applications."""
 
+import time
 from collections.abc import Collection, Sequence
 
 from nyl.kubernetes.publication.applications import TreeApplication
 from nyl.units.context import show_progress
+from nyl.units.driver import ExecutionContext
 from nyl.units.publication.kubectl import Kubectl, QueryFailed, QueryTooWide, polls
 from nyl.units.publication.live import deletion_obstacles
 from nyl.units.publication.waiting import ClusterObservation, describe_applications
@@ -25,7 +27,7 @@ def check_cluster(kubectl: Kubectl, applications: Sequence[TreeApplication]) -> 
     return problems[0] if problems else "the branch no longer contains the tree's Applications"
 
 
-def look(kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication | None) -> ClusterObservation:
+def _remaining(kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication | None) -> ClusterObservation:
     """Find which Applications remain: those of `applications` that exist, and those that the catalog manages.
 
     The catalog also lists those whose earlier removal is stuck, and those that it may still create from an old commit.
@@ -40,7 +42,7 @@ def look(kubectl: Kubectl, applications: Collection[str], catalog: TreeApplicati
     return ClusterObservation(tuple(left), obstacles=tuple(obstacles), has_catalog=bool(parents))
 
 
-def keep_looking(
+def await_removal(
     kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication | None, until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
     """Poll until the Applications are deleted, `time.monotonic()` is `until`, or a query fails.
@@ -50,7 +52,7 @@ def keep_looking(
     awaited, shown = dict.fromkeys(applications), set[str]()
     for _ in polls(kubectl.context, until):
         try:
-            status = look(kubectl, awaited, catalog)
+            status = _remaining(kubectl, awaited, catalog)
         except QueryFailed as error:
             if isinstance(error, QueryTooWide) and catalog and awaited:
                 return _without_catalog(kubectl, awaited, catalog, until)
@@ -69,10 +71,25 @@ def _without_catalog(
     kubectl: Kubectl, applications: Collection[str], catalog: TreeApplication, until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
     """Continue with a role that may cover only the namespaces of the other Applications."""
-    awaited, status = keep_looking(kubectl, applications, None, until)
+    awaited, status = await_removal(kubectl, applications, None, until)
     if not status.problem:
         kubectl.context.warn(
             f"Cannot read Application {catalog}, so the teardown does not wait for earlier removals.",
             f"grant `get` on `applications.argoproj.io` in the namespace {catalog.namespace}",
         )
     return awaited, status
+
+
+# Functions from earlier releases.
+
+
+def keep_looking(
+    context: ExecutionContext, cluster: str | None, applications: Sequence[str], seconds: float
+) -> ClusterObservation:
+    """Wait until the Applications are deleted, `seconds` have passed, or a query fails."""
+    return await_removal(Kubectl(context, cluster), applications, None, time.monotonic() + seconds)[1]
+
+
+def look(context: ExecutionContext, cluster: str | None, applications: Sequence[str]) -> ClusterObservation:
+    """Find which Applications still exist."""
+    return keep_looking(context, cluster, applications, 0)

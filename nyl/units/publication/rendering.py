@@ -104,7 +104,7 @@ def delay_problem(confirming: Sequence[str]) -> str:
     """Explain why no delay is long enough for Applications that wait for a confirmation."""
     return (
         f"teardownWait lets time pass, but Argo CD keeps {enumerated(confirming)} running until a person confirms the "
-        "deletion; set `namespace.policy: Retain` in the ApplicationGroup, or use another strategy"
+        "deletion; set `namespace.policy: Retain` in the ApplicationGroup or use another strategy, and reconcile first"
     )
 
 

@@ -10,18 +10,19 @@ from functools import cached_property, partial
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant, format_duration
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.declared.declarations import declared_target
-from nyl.kubernetes.publication.applications import TreeApplication, published_applications
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, published_applications
 from nyl.kubernetes.publication.publish import (
     Withdrawal,
     withdraw,
     withdrawal_of_applications,
     withdrawal_of_tree,
 )
+from nyl.kubernetes.publication.removals import deletion_warnings
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit, TeardownOrder
 from nyl.units.outcomes import (
     Failed,
@@ -33,9 +34,10 @@ from nyl.units.outcomes import (
 )
 from nyl.units.publication.kubectl import Kubectl, argocd_context
 from nyl.units.publication.manifest_changes import destructions, resource_changes
-from nyl.units.publication.publish import destination_facts, list_changes
+from nyl.units.publication.publish import destination_facts, list_changes, report_warnings
 from nyl.units.publication.published_tree import CurrentTree, current_tree, former_folder
-from nyl.units.publication.removal import check_cluster, keep_looking
+from nyl.units.publication.removal import await_removal, check_cluster
+from nyl.units.publication.rendering import delay_problem
 from nyl.units.publication.results import NO_PROJECT, failure_from_error, retry_branch_races, retryable_failure
 from nyl.units.publication.waiting import (
     ClusterObservation,
@@ -90,7 +92,10 @@ def plan_teardown(unit: ResolvedUnit, context: ExecutionContext, receipt: Receip
         return failure_from_error(error)
     if isinstance(tree, Removed):
         return empty_teardown_plan(unit.environment, unit.spec["target"])
-    return tree if isinstance(tree, Failed) else planned_teardown(unit.environment, tree, wait_policy(unit.spec))
+    if isinstance(tree, Failed):
+        return tree
+    report_warnings(context, _deletion_warnings(TreeFiles.published(tree.published)))
+    return planned_teardown(unit.environment, tree, wait_policy(unit.spec))
 
 
 class _Teardown:
@@ -149,11 +154,18 @@ class _Teardown:
             return stopped
         if tree.edits:
             return _edit_failure(tree)
+        files = TreeFiles.published(tree.published)
+        # The engine checks this before a teardown starts, except for a unit that an earlier release recorded.
+        if self._policy.strategy is WaitStrategy.DELAY and files.confirming:
+            return retryable_failure(delay_problem(files.confirming))
+        report_warnings(self._context, _deletion_warnings(files))
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
         # The catalog may still manage Applications that left the branch earlier.
         watches_catalog = observes and _catalog(published_applications(tree.published)) is not None
-        if not children and tree.former_children == () and not watches_catalog:
+        # Without children, an earlier attempt or publication may have removed them.
+        awaited = tuple(map(str, children or tree.former_children or tree.index.last_applications))
+        if not awaited and tree.former_children is not None and not watches_catalog:
             return self._finish(Over("there were no Applications to wait for"), started=True)
         # Query first: without a catalog Application, the removal leaves nothing that identifies the cluster.
         is_seen = (
@@ -161,8 +173,7 @@ class _Teardown:
         )
         if children:
             self._withdraw(tree, withdrawal_of_applications(tree.index, children))
-        # Otherwise an earlier attempt removed them but was not recorded.
-        wait = Wait(self._now(), tuple(str(child) for child in children or tree.former_children or ()))
+        wait = Wait(self._now(), awaited)
         if is_seen:
             wait = replace(wait, seen_in=self._kubectl.cluster or "")
         # Record the wait before observing, so that the Applications' names cannot be lost.
@@ -210,7 +221,7 @@ class _Teardown:
             return wait, ClusterObservation(problem=problem)
         wanted = self._policy.duration.total_seconds() if self._policy.duration else 0
         until = time.monotonic() + min(wanted, self._unit.timeout.total_seconds() - _RESERVED_SECONDS)
-        awaited, status = keep_looking(kubectl, wait.applications, _catalog(applications), until)
+        awaited, status = await_removal(kubectl, wait.applications, _catalog(applications), until)
         return replace(wait, applications=awaited, seen_in=kubectl.cluster or ""), status
 
     @cached_property
@@ -245,6 +256,10 @@ class _Teardown:
 
     def _now(self) -> Instant:
         return Instant(self._source.committer().seconds * 1_000_000_000)
+
+
+def _deletion_warnings(files: TreeFiles) -> list[Diagnostic]:
+    return [warning for child in files.children for warning in deletion_warnings(files, child)]
 
 
 def _catalog(applications: list[TreeApplication]) -> TreeApplication | None:

@@ -37,7 +37,7 @@ FILES: Mapping[str, str | bytes] = {
     "cluster.yaml": CLUSTER + f"  live: {{context: {CONTEXT}}}\n",
     "target.yaml": TARGET,
     "repository.yaml": REPOSITORY,
-    "group.yaml": GROUP,
+    "group.yaml": GROUP.replace("{}", "{namespace: {policy: Retain}}"),
     "applications/platform/web.yaml": RELEASE,
     "applications/platform/api.yaml": RELEASE.replace("name: web, namespace: web", "name: api, namespace: api"),
 }

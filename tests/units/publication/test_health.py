@@ -90,6 +90,11 @@ def judge(*applications, published=("catalog", "web")):
         ([finished("Failed", "old")], State.BLOCKED, "`argocd app sync argocd/web`"),
         ([OUT_OF_SYNC, MANUAL], State.BLOCKED, "has no automated sync"),
         ([OUT_OF_SYNC, PRUNED], State.BLOCKED, "`argocd app sync argocd/web --prune`"),
+        (
+            [OUT_OF_SYNC, PRUNED, {"spec": {"syncPolicy": {"automated": {"prune": True}}}}],
+            State.BLOCKED,
+            "last objects",
+        ),
         ([UNCONFIRMED, PRUNED], State.BLOCKED, "annotate application web"),
         ([UNCONFIRMED, PRUNED, approved(EARLY)], State.BLOCKED, "annotate application web"),
         ([UNCONFIRMED, PRUNED, approved("yes")], State.BLOCKED, "annotate application web"),

@@ -10,6 +10,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planned, Removed, Uncertain, Waiting
 from tests.support.kubernetes.deploy_branches import falls_silent
+from tests.support.kubernetes.project import GROUP, RELEASE
 from tests.units.publication.teardown_bench import APPLICATIONS, CATALOG, CHILDREN, SETTINGS, TeardownBench
 
 INDEX = "prod/_nyl/index.json"
@@ -69,6 +70,35 @@ def test_without_applications_there_is_nothing_to_wait_for(bench: TeardownBench)
         bench.site.remove(f"applications/platform/{name}.yaml")
     bench.publish()
     assert bench.down() == Removed(confirmed="there were no Applications to wait for")
+    assert bench.files == frozenset()
+
+
+def test_a_tree_whose_releases_were_removed_earlier_waits_for_their_applications(published: TeardownBench) -> None:
+    for name in ("web", "api"):
+        published.site.remove(f"applications/platform/{name}.yaml")
+    published.publish()
+    published.publish()
+    assert "2 Applications (argocd/api, argocd/web)" in published.down().reason
+
+
+def test_a_confirmation_is_announced_and_keeps_a_delay_from_starting(bench: TeardownBench) -> None:
+    bench.site.write({"group.yaml": GROUP})
+    bench.publish()
+    head = bench.branch.head
+    assert "until a person confirms" in bench.down({"strategy": "delay", "duration": "1h"}).message
+    assert bench.branch.head == head
+    assert isinstance(bench.down(), Waiting)
+    assert "annotate application web" in bench.context.warnings[-1].fix
+
+
+def test_phase_two_removes_the_directory_that_was_kept_for_a_delete_hook(bench: TeardownBench) -> None:
+    hook = "---\n{apiVersion: v1, kind: Pod, metadata: {name: backup, annotations: {helm.sh/hook: pre-delete}}}\n"
+    bench.site.write({"applications/platform/web.yaml": RELEASE + hook})
+    bench.publish()
+    bench.site.remove("applications/platform/web.yaml")
+    bench.publish()
+    assert SETTINGS in bench.files
+    assert bench.down(confirm_removed=True) == Removed()
     assert bench.files == frozenset()
 
 
