@@ -11,6 +11,7 @@ from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit, Teard
 from nyl.units.outcomes import Outcome, PlanOutcome, TeardownOutcome, VerifyOutcome
 from nyl.units.publication.driver import KubernetesPublicationDriver
 from nyl.units.source_project import SourceProject
+from tests.support.kubernetes.project import GROUP
 from tests.support.kubernetes.publishing import UID, Publisher
 
 
@@ -51,6 +52,7 @@ def _owned(receipt: ReceiptFacts) -> ReceiptFacts:
 @pytest.fixture
 def placed(publisher: Publisher) -> tuple[Placed, ResolvedUnit]:
     """The driver, and the unit as it is resolved."""
+    publisher.world.write("group.yaml", GROUP.replace("{}", "{namespace: {policy: Retain}}")).commit()
     completion = publisher.complete()
     unit = ResolvedUnit("dev", "kubernetes", "KubernetesPublication", completion.spec, {}, timedelta(minutes=1))
     commit = publisher.world.git("rev-parse", "HEAD")
