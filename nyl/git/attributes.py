@@ -135,6 +135,12 @@ class FilteredFiles:
                 self._contents[path] = self._smudge(path, self.filters[path])
             return self._contents[path]
 
+    @cached_property
+    def checkout_settings(self) -> tuple[tuple[str, str], ...]:
+        """The configuration with which Git in a checkout filters these files as the clone does, or fails."""
+        names = (name for name in sorted(set(self.filters.values())) if not self._uses_stored_content(name))
+        return tuple(setting for name in names for setting in self._settings(name))
+
     def stored_headers(self, name: str) -> Iterable[bytes]:
         """Return the first kilobytes of the files that Git stores through a filter."""
         oids = (self.listing[path].oid for path, other in self.filters.items() if other == name)
@@ -173,21 +179,31 @@ class FilteredFiles:
         return result.stdout.split(separator.encode())[1:]
 
     def _without_filter(self, name: str) -> UnavailableFile:
-        is_usable = not is_required_filter(self._repository, name, lambda: self.stored_headers(name))
-        return UnavailableFile(f"{name} is not set up", setup_advice(self._repository, name), is_usable)
+        if name not in self._missing:
+            is_usable = not is_required_filter(self._repository, name, lambda: self.stored_headers(name))
+            fix = setup_advice(self._repository, name)
+            self._missing[name] = UnavailableFile(f"{name} is not set up", fix, is_usable)
+        return self._missing[name]
+
+    def _uses_stored_content(self, name: str) -> bool:
+        return not filter_commands(self._repository, name) and self._without_filter(name).uses_stored_content
+
+    def _settings(self, name: str) -> list[tuple[str, str]]:
+        """Return the configuration that runs a filter in the clone, where it finds its keys and scripts."""
+        root, git_dir = shlex.quote(str(self._root)), shlex.quote(str(self._repository.git_dir))
+        enter = f"cd {root} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; export GIT_DIR={git_dir}; "
+        commands = {
+            key: (enter if key == "process" else enter.replace("%", "%%")) + command
+            for key, command in filter_commands(self._repository, name).items()
+        }
+        # Without `required`, Git returns the stored content if the filter fails. With it, Git needs a `clean` command.
+        settings = {"clean": "cat", **commands, "required": "true"}
+        return [(f"filter.{name}.{key}", value) for key, value in settings.items()]
 
     def _smudge(self, path: str, name: str) -> bytes | UnavailableFile:
-        commands = filter_commands(self._repository, name)
-        if not commands:
-            if name not in self._missing:
-                self._missing[name] = self._without_filter(name)
-            return self._missing[name]
-        # Git starts filters in its working tree, which is temporary here. They expect to find their keys and scripts.
-        enter = f"cd {shlex.quote(str(self._root))} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; "
-        prefixes = {"smudge": enter.replace("%", "%%"), "process": enter}
-        settings = [(f"filter.{name}.{key}", prefixes[key] + commands[key]) for key in prefixes if key in commands]
-        # Without `required`, Git returns the stored content if the filter fails.
-        settings += [(f"filter.{name}.required", "true"), *_PLAIN_LINE_ENDINGS]
+        if not filter_commands(self._repository, name):
+            return self._without_filter(name)
+        settings = [*self._settings(name), *_PLAIN_LINE_ENDINGS]
         parents = {file: text for file, text in self._attributes.items() if path.startswith(file.rpartition("/")[0])}
         arguments = ("cat-file", "--filters", f"--path={path}", self.listing[path].oid)
         with git_with_attributes(self._repository, parents, settings) as git:

@@ -28,6 +28,7 @@ from nyl.project.config import FILE_NAME
 if TYPE_CHECKING:
     from nyl.git.worktree.checkouts import CheckoutSlot
     from nyl.git.worktree.scans import Clone
+    from nyl.units.driver import Driver
 
 
 @contextmanager
@@ -86,6 +87,12 @@ class CheckoutRequest(Struct, frozen=True):
         found = self.repositories(all_submodules=all_submodules)
         return tuple(repository for repository in found if not isinstance(repository, UnavailableSubmodule))
 
+    def with_filter_settings(self, clones: "tuple[Clone, ...]") -> "tuple[Clone, ...]":
+        """Add the filters for the Git commands that a unit runs. A partial checkout has no `.git` directory."""
+        sources = self._filters(clones) if self.paths is None else ()
+        settings = {root: source.checkout_settings for root, source in sources}
+        return tuple(replace(clone, filter_settings=settings.get(clone.path, ())) for clone in clones)
+
     def filtered_contents(self, clones: "tuple[Clone, ...]") -> FilteredContents:
         """Return the contents of the checkout's filtered files, including those in submodules."""
         files = {
@@ -101,13 +108,13 @@ class CheckoutRequest(Struct, frozen=True):
             if isinstance(content := contents[path], UnavailableFile):
                 raise content.error(path)
 
-    def differences(self) -> Iterator[Diagnostic]:
+    def differences(self, driver: "Driver") -> Iterator[Diagnostic]:
         """Report the submodules and files whose content the unit does not get."""
         for repository in self.repositories(all_submodules=True):
             if isinstance(repository, UnavailableSubmodule):
                 yield repository.error.diagnostic
         clones = self.clones(all_submodules=True)
-        yield from _unfiltered_files(self.filtered_contents(clones))
+        yield from _unfiltered_files(self.filtered_contents(clones), driver, is_clone=self.paths is None)
         lfs_files = [posixpath.join(root, path) for root, source in self._filters(clones) for path in source.lfs_files]
         if pointers := _selected(lfs_files, self.paths):
             message = f"The unit's checkout has Git LFS pointers instead of {enumerated(pointers, 3)}."
@@ -137,10 +144,10 @@ class UnitCheckouts(Struct, frozen=True):
         depths = {source: len(PurePosixPath(content.folder).parts) for source, content in self.contents.items()}
         return {source: (path, *path.parents)[depths[source]] for source, path in directories.items()}
 
-    def warnings(self, environment: str) -> Iterator[Diagnostic]:
+    def warnings(self, environment: str, driver: "Driver") -> Iterator[Diagnostic]:
         """Warn about the submodules and files whose content the unit does not get."""
         for request in self.layout.requests:
-            for difference in request.differences():
+            for difference in request.differences(driver):
                 yield replace(difference, severity=Severity.WARNING, environment=environment)
 
     def encrypted_files(self, roots: Mapping[str, Path]) -> dict[Path, NylError]:
@@ -201,7 +208,7 @@ class Slot(Struct):
             from nyl.git.worktree.checkouts import CheckoutSlot
 
             self.checkouts[key] = CheckoutSlot(self.folder / str(len(self.checkouts)), repository, self.environ)
-        clones = request.clones(all_submodules=all_submodules)
+        clones = request.with_filter_settings(request.clones(all_submodules=all_submodules))
         filtered = {
             path: content
             for path, content in request.filtered_contents(clones).items()
@@ -290,21 +297,33 @@ def slot_layout(unit: UnitContents, inputs: UnitInputs) -> SlotLayout:
     return SlotLayout(tuple(requests.values()), places)
 
 
+def removes_encrypted_files(driver: "Driver") -> bool:
+    """Return whether a unit lacks the files that it must not read, because permissions do not stop root."""
+    return driver.kind == "Command" and os.geteuid() == 0
+
+
 def _selected(files: Collection[str], paths: Iterable[str] | None) -> list[str]:
     """Return the files that a checkout of `paths` has."""
     return list(files) if paths is None else paths_under(files, paths)
 
 
-def _unfiltered_files(contents: FilteredContents) -> Iterator[Diagnostic]:
+def _unfiltered_files(contents: FilteredContents, driver: "Driver", *, is_clone: bool) -> Iterator[Diagnostic]:
     unavailable: dict[UnavailableFile, list[str]] = {}
     for path, content in contents.items():
         if isinstance(content, UnavailableFile):
             unavailable.setdefault(content, []).append(path)
     for cause, paths in unavailable.items():
-        state = "has the stored content of" if cause.uses_stored_content else "does not allow reading"
+        fix = f"if the unit reads these files, {cause.fix}"
+        if cause.uses_stored_content:
+            state, fix = "has the stored content of", f"if the unit needs the filtered content, {cause.fix}"
+        elif removes_encrypted_files(driver):
+            state = "does not contain"
+        else:
+            state = "does not allow reading"
+            if is_clone and "checkout" in driver.schema().get("properties", ()):
+                fix += "; if it copies or searches the whole checkout, set `checkout: files`"
         message = f"The unit's checkout {state} {enumerated(paths, 3)}, because the Git filter {cause.problem}."
-        need = "needs the filtered content" if cause.uses_stored_content else "reads these files"
-        yield Diagnostic(Code.SOURCE_INPUT, message, f"if the unit {need}, {cause.fix}")
+        yield Diagnostic(Code.SOURCE_INPUT, message, fix)
 
 
 def _configuration(content: Content) -> tuple[str, ...]:

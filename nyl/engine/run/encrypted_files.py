@@ -1,20 +1,20 @@
 """Keep a unit from using encrypted files that are not among its inputs and could not be decrypted.
 
 The checkout has them as a locked clone does, because a missing file changes the result of `fileexists` or
-`rsync --delete`. Opening one fails the unit. While it only plans, the files are readable and watched, because `try`
-would hide an error. Before its first effect they become unreadable.
+`rsync --delete`. While a unit only plans, the files are readable and opening one fails the unit, because `try` would
+hide an error. Before its first effect they become unreadable.
 
 Permissions do not stop root, so a script that runs as root lacks the files instead. Terraform keeps them, because an
 apply evaluates `fileexists` again, and the watch reports a provisioner's read afterwards.
 """
 
-import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TypeVar
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.prepare.checkouts import removes_encrypted_files
 from nyl.git.worktree.checkouts import Watch, watch_opens
 from nyl.units.context import UnitContext
 from nyl.units.driver import Driver
@@ -34,7 +34,7 @@ def guarded(
     """Call `act`, and fail with a file's error if the unit opens it."""
     method = getattr(driver, "teardown", None) if operation is Operation.TEARDOWN else driver.execute
     only_plans = operation is Operation.PLAN or (operation is not Operation.NATIVE and hasattr(method, "confirms"))
-    removes = driver.kind == "Command" and os.geteuid() == 0
+    removes = removes_encrypted_files(driver)
     guard = _Guard(errors, context.restore, may_have_effects=not only_plans, removes=removes)
     context.restore, context.before_effects = guard.restore, guard.before_effects
     try:

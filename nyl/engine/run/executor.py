@@ -244,7 +244,7 @@ class UnitExecutor(Struct, frozen=True):
             context.source = self.invocation.sources.at(context.revision)
             context.restore = lambda: slot.prepare(place)
             context.check_claims = partial(self._confirm, unit) if request else None
-            self._announce(unit, place.warnings(self.environment), context)
+            self._announce(unit, place.warnings(self.environment, unit.driver), context)
             self.warnings.extend(admitted.warnings(self.environment, unit.name, workspace.secret_variables))
             start = Start(spec, runner_variables(spec, workspace.environ), operation, arguments)
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):

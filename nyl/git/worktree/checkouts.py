@@ -249,6 +249,7 @@ class CheckoutSlot:
         return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._clones[1:]}
 
     def _restore(self) -> None:
+        self._mark("--no-skip-worktree", available=False)
         for path in self._repositories():
             self._checked(path, "checkout-index", "--all", "--force", "--index", "--quiet")
         self._finish()
@@ -276,7 +277,6 @@ class CheckoutSlot:
 
     def _write_filtered(self) -> None:
         """Write the available filtered files. Hide all of them from `git status`, so that it does not open them."""
-        by_repository: dict[str, list[str]] = {}
         self._filtered_stamps = {}
         for path, content in self._filtered.items():
             file = self._tree / path
@@ -285,12 +285,19 @@ class CheckoutSlot:
             if isinstance(content, bytes):
                 file.write_bytes(content)
             self._filtered_stamps[path] = Stamp.of(file.lstat()).indexed
+        self._mark("--assume-unchanged", available=True)
+        self._mark("--skip-worktree", available=False)  # A unit's `git reset --hard` must not restore ciphertext.
+
+    def _mark(self, option: str, *, available: bool) -> None:
+        """Set an index flag on the filtered files that are available, or on the others."""
+        by_repository: dict[str, list[str]] = {}
+        for path in (path for path, content in self._filtered.items() if isinstance(content, bytes) == available):
             parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
             submodule = max(parents, key=len, default="")
             by_repository.setdefault(submodule, []).append(path[len(submodule) :].lstrip("/"))
         for submodule, paths in by_repository.items() if self._clones else ():
             listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
-            self._checked(submodule, "update-index", "--assume-unchanged", "-z", "--stdin", stdin=listed)
+            self._checked(submodule, "update-index", option, "-z", "--stdin", stdin=listed)
 
     def _git_dir_of(self, submodule: str) -> Path:
         return self._git_dir / "modules" / submodule / ".git" if submodule else self._git_dir

@@ -31,10 +31,12 @@ _SECOND_NS = 1_000_000_000
 _MILLISECOND_NS = 1_000_000
 
 _INDEX_HEADER = struct.Struct(">8sI")
-_INDEX_VERSION_2 = b"DIRC\0\0\0\2"
+_INDEX_VERSIONS = (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3")
 _INDEX_ENTRY = struct.Struct(">4I4x2I8xI")
 """The seconds and nanoseconds of an entry's ctime and mtime, then its inode, mode and size. See gitformat-index(5)."""
 _INDEX_FLAGS_SIZE = 2
+_EXTENDED = 0x40
+"""Set in the first byte of an entry's flags if a second field of flags, with skip-worktree, follows."""
 _UINT32 = 0xFFFFFFFF
 _GITLINK = 0o160000
 
@@ -102,6 +104,8 @@ class Clone(Struct, frozen=True):
     """The contents of HEAD, the refs and the shallow boundary, by path in `.git`."""
     filtered: FilteredFiles | None = None
     """A submodule's filtered files."""
+    filter_settings: tuple[tuple[str, str], ...] = ()
+    """The configuration of the filters for a unit's Git commands."""
 
 
 def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -> Scan:
@@ -116,13 +120,14 @@ def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -
 def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
     """Return `Stamp.indexed` of the files that Git checked out in `folder`, and their directories. Raises OSError."""
     data = index.read_bytes()
-    if not data.startswith(_INDEX_VERSION_2):
-        raise OSError(f"{index} is not a version 2 index")
+    if not data.startswith(_INDEX_VERSIONS):
+        raise OSError(f"{index} is not a version 2 or 3 index")
     stamps: dict[str, Stamp] = {}
     prefix, offset = posixpath.join(folder, ""), _INDEX_HEADER.size
     for _ in range(_INDEX_HEADER.unpack_from(data)[1]):
         ctime, ctime_ns, mtime, mtime_ns, inode, mode, size = _INDEX_ENTRY.unpack_from(data, offset)
-        start = offset + _INDEX_ENTRY.size + oid_size + _INDEX_FLAGS_SIZE
+        flags = offset + _INDEX_ENTRY.size + oid_size
+        start = flags + _INDEX_FLAGS_SIZE * (2 if data[flags] & _EXTENDED else 1)
         end = data.index(0, start)
         offset += (end - offset + 8) // 8 * 8
         path = prefix + os.fsdecode(data[start:end])
@@ -175,7 +180,7 @@ def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
 
 
 class GitDirectory:
-    """A disposable `.git` directory. It borrows objects, but shares no refs, hooks or configuration."""
+    """A disposable `.git` directory. It borrows objects, but shares no refs or hooks, and configures only filters."""
 
     def __init__(self, path: Path, clone: Clone, index: Path) -> None:
         self._path = path
@@ -191,7 +196,7 @@ class GitDirectory:
             remove(self._path)
         repository = self._clone.repository
         lay_bare(self._path, repository.object_format, repository.common_dir / "objects")
-        config = (self._path / "config").read_text() + _config(self._clone)
+        config = (self._path / "config").read_text() + _config(self._clone) + self._include_filters()
         for name, text in {**self._clone.files, "config": config}.items():
             file = self._path / name
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -200,6 +205,14 @@ class GitDirectory:
         shutil.copy2(self._index, self._path / "index")
         self._written = self._scan()
         return True
+
+    def _include_filters(self) -> str:
+        """Write the filters outside the checkout, which a unit may publish: a command can contain a password."""
+        if not self._clone.filter_settings:
+            return ""
+        file = self._index.absolute().with_name("filters")
+        file.write_bytes(os.fsencode("".join(_setting(*setting) for setting in self._clone.filter_settings)))
+        return f'[include]\n\tpath = "{_escaped(str(file))}"\n'
 
     def _scan(self) -> Scan:
         return scan(self._path)
@@ -285,6 +298,13 @@ def _read(file: Path) -> str:
 
 def _config(clone: Clone) -> str:
     return _CONFIG + (_ORIGIN.format(url=_escaped(_public_url(clone.url))) if clone.url else "")
+
+
+def _setting(name: str, value: str) -> str:
+    """Format a setting with a subsection, such as `filter.git-crypt.smudge`."""
+    section, _, rest = name.partition(".")
+    subsection, _, key = rest.rpartition(".")
+    return f'[{section} "{_escaped(subsection)}"]\n\t{key} = "{_escaped(value)}"\n'
 
 
 def _escaped(value: str) -> str:

@@ -2,6 +2,7 @@
 
 import codecs
 import json
+import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -15,6 +16,7 @@ from tests.support.worlds.world import World
 
 ROT13 = "tr a-zA-Z n-za-mN-ZA-M"
 SECRET = "swordfish"
+RESTORES = ("reset --hard", "checkout -- .", "checkout HEAD -- .", "restore .", "-c user.name=a -c user.email=a stash")
 
 
 def encrypt(world: World, pattern: str, cwd: Path | None = None) -> World:
@@ -28,12 +30,19 @@ def encrypt(world: World, pattern: str, cwd: Path | None = None) -> World:
     return world
 
 
+def after_each_restore(check: str) -> str:
+    """Return a script that runs a check after each Git command that restores the working tree."""
+    return "; ".join(f"echo >> .gitignore; git {command}; {check}" for command in RESTORES)
+
+
 def test_every_step_reads_the_filtered_content_and_none_is_stored(world: World) -> None:
     check = f'test "$(cat app.env)" = "$(echo {codecs.encode(SECRET, "rot13")} | {ROT13})"'
     script = f'{check}; test -z "$(git status --porcelain)"; echo changed > app.env'
     encrypt(world, "*.env").write("app.env", SECRET).environment(allowUnprotectedSource=True)
     world.unit("a", script=script, files=["app.env"], fingerprint=check, teardown=check)
-    world.unit("b", script=script, dependsOn=["a"]).initialise().reconcile("--concurrency", "1")
+    archived = "git archive HEAD app.env | tar -xO | cmp - app.env"
+    restoring = f'{after_each_restore(check)}; {archived}; test -z "$(grep -r "sh rot" .git)"; {script}'
+    world.unit("b", script=restoring, dependsOn=["a"]).initialise().reconcile("--concurrency", "1")
     world.write("new.env", SECRET).unit("c", script="cmp app.env new.env").reconcile("--worktree")
     assert world.ran() == ["a", "b", "c"]
 
@@ -48,6 +57,7 @@ def test_every_step_reads_the_filtered_content_and_none_is_stored(world: World) 
 def test_an_encrypted_file_fails_only_the_units_that_read_it(world: World, smudge: str, problem: str) -> None:
     encrypt(world, "*.env").write("app.env", SECRET).environment(allowUnprotectedSource=True)
     listed = 'test ! -r app.env; test ! -L app.env; test -z "$(git status --porcelain)"'
+    listed += f"; {after_each_restore(listed)}; if git archive HEAD app.env > /dev/null; then exit 1; fi"
     world.unit("a", files=["app.env"], fingerprint="true").unit("b", script=listed)
     world.unit("c", script="cat app.env").initialise()
     clone = world.clone("locked")
@@ -56,7 +66,9 @@ def test_an_encrypted_file_fails_only_the_units_that_read_it(world: World, smudg
 
     result = world.reconcile(cwd=clone, exits=3, hurries=True)
     assert f"Cannot read app.env, because the Git filter rot-crypt {problem}" in str(result.diagnostics)
-    assert "checkout does not allow reading app.env" in str(result.diagnostics)
+    is_root = os.geteuid() == 0
+    assert f"checkout does not {'contain' if is_root else 'allow reading'} app.env" in str(result.diagnostics)
+    assert is_root or "set `checkout: files`" in str(result.diagnostics)
     assert result.verdicts() == {"a": "failed", "b": "executed", "c": "failed"}
     world.remove("units/c.yaml").commit()
     world.git("pull", cwd=clone)
@@ -88,7 +100,8 @@ def test_a_submodule_uses_its_own_filter(world: World) -> None:
     library = World(world.tmp / "library")
     encrypt(library, "key").write("key", SECRET).commit()
     world.git("submodule", "add", library.origin, "lib")
-    world.environment().unit("a", script=f"grep {SECRET} lib/key; git diff --quiet", files=["lib"]).initialise()
+    script = f"git diff --quiet; git -C lib reset --hard; grep {SECRET} lib/key"
+    world.environment().unit("a", script=script, files=["lib"]).initialise()
     assert "Cannot read lib/key" in str(world.reconcile(exits=3, hurries=True).diagnostics)
     encrypt(world, "key", world.root / "lib").reconcile()
 
