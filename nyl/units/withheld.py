@@ -181,6 +181,15 @@ def options_in(arguments: str) -> dict[str, bool]:
     return {each[1]: each[1] not in _SWITCHES or (each[2] or "").lower() not in _FALSE for each in options if each}
 
 
+def option_values(arguments: str, option: str) -> Iterator[str]:
+    """Yield an option's values in a `TF_CLI_ARGS` variable, whether written as `-var=a=b` or `-var a=b`."""
+    words = iter(_split(arguments))
+    for word in words:
+        name, has_value, value = word.partition("=")
+        if name in (f"-{option}", f"--{option}"):
+            yield value if has_value else next(words, "")
+
+
 def _split(text: str) -> list[str]:
     try:
         return shlex.split(text)

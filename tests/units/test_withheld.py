@@ -1,5 +1,7 @@
 """Which withheld variables stop a unit or get a warning, and which are harmless."""
 
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -7,7 +9,8 @@ import pytest
 from nyl.units.admission import NoSecrets, admit_unit
 from nyl.units.terraform.analysis.configuration import parse_module
 from nyl.units.terraform.backend import Backend
-from nyl.units.terraform.preflight import exposed_secrets, withheld_variables
+from nyl.units.terraform.overrides import find_override
+from nyl.units.terraform.preflight import exposed_secrets, with_overrides, withheld_variables
 from nyl.units.withheld import (
     Choices,
     Operation,
@@ -84,6 +87,34 @@ def test_a_target_must_reach_the_plan_because_a_saved_plan_ignores_it() -> None:
     assert stops({"TF_CLI_ARGS_apply": target}, env={"optional": ["TF_*"]}) == STOP
     both = {"TF_CLI_ARGS_apply": target, "TF_CLI_ARGS_plan": target}
     assert stops(both, env={"optional": ["TF_CLI_ARGS_plan"]}) == NOTHING
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "origin"),
+    [
+        ("TF_CLI_ARGS_plan", "-var=v=hunter2", "`spec.variables.v`"),
+        ("TF_CLI_ARGS", "-var other=a --var w=hunter2", "`w` in dev.tfvars"),
+        ("TF_CLI_ARGS_plan", "-var-file=dev.tfvars", "`spec.variables.v`"),
+        ("TF_CLI_ARGS_init", "-backend-config=path=hunter2", "`spec.backend.path`"),
+        ("TF_CLI_ARGS_init", "-backend-config dev.tfvars", ""),
+        ("TF_CLI_ARGS_plan", "-var=v=3 -var=path=a -var-file=missing -var", ""),
+    ],
+)
+def test_an_option_that_the_spec_overrides_is_reported_with_the_field_to_change(
+    tmp_path: Path, name: str, value: str, origin: str
+) -> None:
+    (tmp_path / "dev.tfvars").write_text('v = 1\nw = "a"\n')
+    spec = {"variables": {"v": 3}, "varFiles": ["dev.tfvars"], "backend": {"path": "/state"}}
+    start = Start(spec, {name: value}, EXECUTE)
+    find = partial(find_override, spec=spec, module=tmp_path, locate=tmp_path.joinpath)
+
+    [stop] = with_overrides(withheld_variables("tofu", start, {}, lambda: LOCAL), start, {}, find)
+    passed = list(with_overrides((), start, start.runner, find))
+
+    assert stop.stops
+    assert (origin or "spec.env.optional") in Choices().fix(stop)
+    assert [each.stops for each in passed] == (WARNING if origin else NOTHING)
+    assert all(origin in each.problem and "hunter2" not in each.problem for each in passed)
 
 
 def test_a_native_command_is_stopped_by_the_variable_of_its_own_subcommand() -> None:

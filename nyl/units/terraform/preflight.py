@@ -1,10 +1,11 @@
 """Check, before `init`, for withheld variables that would change the plan or the state, and for exposed secrets."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import takewhile
+from pathlib import Path
 from typing import Any
 
 from nyl.core.codes import Code
@@ -14,8 +15,8 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.terraform.analysis.configuration import Module, parse_module
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
 from nyl.units.terraform.inputs import SOURCE
+from nyl.units.terraform.overrides import Override, file_assignments, find_override
 from nyl.units.terraform.ownership import state_location
-from nyl.units.terraform.sensitive import assignments
 from nyl.units.terraform.workdir import module_files
 from nyl.units.withheld import SCOPE, STOPPING, Operation, Preflight, Start, Withheld, options_in
 
@@ -42,6 +43,7 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
     """Check a unit in its checkout. The module is parsed only if the result depends on it."""
     root = _RootModule(program, start.spec, context)
     withheld = withheld_variables(program, start, context.variables, lambda: root.backend)
+    withheld = with_overrides(withheld, start, context.variables, root.override)
     return Preflight(tuple(withheld), tuple(exposed_secrets(start.spec, lambda: root.module)))
 
 
@@ -65,6 +67,19 @@ def withheld_variables(
     for name, value in sorted(withheld.items()):
         if name.startswith(_BACKEND_PREFIXES) and not has_options and _selects_state(name, value, backend(), received):
             yield Withheld.that(name, f"selects the state of the {backend().type} backend", stops=True)
+
+
+def with_overrides(
+    withheld: Iterable[Withheld], start: Start, received: Mapping[str, str], find: Callable[[str], Override | None]
+) -> Iterator[Withheld]:
+    """Add the passed options that the spec overrides, and do not advise passing a variable that has such an option."""
+    for each in withheld:
+        override = find(start.runner[each.variable]) if each.variable.startswith(_ARGUMENTS) else None
+        yield replace(each, alternative=f"{_move(override)}, which overrides the option") if override else each
+    for name in _variables("init", *_commands(start)):
+        if name in received and name in start.runner and (override := find(received[name])):
+            problem = f"{name} contains -{override.option}, but {override.origin} overrides its value"
+            yield Withheld(name, problem, alternative=_move(override))
 
 
 def exposed_secrets(spec: Mapping[str, Any], module: Callable[[], Module]) -> Iterator[Diagnostic]:
@@ -94,10 +109,17 @@ class _RootModule:
     spec: Mapping[str, Any]
     context: ExecutionContext = field(repr=False)
 
+    @property
+    def directory(self) -> Path:
+        return self.context.located(self.spec["source"]["path"], SOURCE)
+
+    def override(self, arguments: str) -> Override | None:
+        return find_override(arguments, self.spec, self.directory, self.context.located)
+
     @cached_property
     def module(self) -> Module:
         texts = {}
-        for file in module_files(self.context.located(self.spec["source"]["path"], SOURCE)):
+        for file in module_files(self.directory):
             with suppress(OSError):
                 texts[file.name] = file.read_bytes()
         return parse_module(texts, self.program)
@@ -107,11 +129,14 @@ class _RootModule:
         block = self.module.backend
         settings = dict(block.settings) if block else {}
         for file in map(self.context.located, self.spec.get("backendFiles", ())):
-            with suppress(OSError, ValueError):
-                settings |= assignments(file.name, file.read_bytes())
+            settings |= file_assignments(file)
         settings |= self.spec.get("backend", {})
         kind = block.name if block else self.spec.get("backendType", "")
         return Backend(kind, {name: value for name, value in settings.items() if value is not None})
+
+
+def _move(override: Override) -> str:
+    return f"move the value of -{override.option} to {override.origin}"
 
 
 def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Withheld]:
