@@ -186,6 +186,22 @@ def installed_versions(program: str, version: str, variables: Mapping[str, str])
         yield from filter(_is_program, map(Path, sorted(glob.glob(pattern))))  # noqa: PTH207 (absolute)
 
 
+def path_variable(binary: Binary, variables: Mapping[str, str], directory: Path) -> dict[str, str]:
+    """Return a PATH on which provisioners find the unit's version, if they would not. Raises OSError.
+
+    `directory` gets a link, because the executable's own directory may have other programs. A script that comes
+    first on PATH is not shadowed, because it may add credentials or select the version by directory.
+    """
+    first = next(_on_path(binary.program, variables), None)
+    if first == binary.path or (first and is_script(first)) or not binary.is_direct:
+        return {}
+    directory.mkdir(exist_ok=True)
+    link = directory / binary.program
+    link.unlink(missing_ok=True)
+    link.symlink_to(binary.path)
+    return {"PATH": f"{directory}{os.pathsep}{variables.get('PATH', os.defpath)}"}
+
+
 def check_version(binary: Binary, version: str, unit: ResolvedUnit) -> None:
     """Raise TerraformError if a plan's version differs from `spec.version`, as it can with a wrapper."""
     wanted = unit.spec.get("version")

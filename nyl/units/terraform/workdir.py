@@ -40,6 +40,7 @@ from nyl.units.terraform.binary import (
     Binary,
     TerraformError,
     find_binary,
+    path_variable,
     planned_by,
     query_version,
     var_command,
@@ -291,6 +292,7 @@ def _prepare(program: str, unit: ResolvedUnit, context: ExecutionContext, before
         remove(data)
     binary = find_binary(program, unit, context, directory)
     workdir = Workdir(unit, context, binary, directory, data, _tool_variables(unit, context), _var_files(unit, context))
+    workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.place("tool-bin")))
     if "backendType" in unit.spec:
         write_backend_block(directory / _BACKEND_FILE, unit.spec["backendType"])
     if before_init is not None:

@@ -110,10 +110,12 @@ def test_version_managers_directories_are_searched(tmp_path: Path, program: str,
     assert list(installed_versions(program, "1.5.7", {"PATH": "", variable: str(root)})) == [executable]
 
 
-def test_the_required_version_is_found_later_on_path(module: Module, tmp_path: Path) -> None:
+def test_the_required_version_is_found_later_on_path_also_by_a_provisioner(module: Module, tmp_path: Path) -> None:
     other = install(tmp_path / "other/terraform", tools.tofu())  # a second real executable, whose version differs
     module.admit(PATH=f"{other.parent}:{module.bin}:{SYSTEM_PATH}")
     module.spec["version"] = module.version
+    provisioner = f'provisioner "local-exec" {{ command = "test $(command -v terraform) -ef {module.real}" }}'
+    module.write(f'resource "terraform_data" "nested" {{\n  {provisioner}\n}}\n', "infra/db/nested.tf")
     assert module.apply(size=1) == Succeeded(versions={"terraform": module.version})
 
 
