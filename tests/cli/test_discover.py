@@ -241,10 +241,12 @@ def test_a_problem_in_one_directory_affects_only_that_directory(world: World) ->
         "latin1": ("", "disabled"),
         "consumer": (reads("latin1"), "disabled"),
         "values": ("", "disabled"),
+        "conflict": ("", "disabled"),
     }
     for directory, (text, _) in cases.items():
         world.write(f"{directory}/main.tf", root(directory) + text)
     world.write("values/terraform.tfvars", "a = = 1").write("latin1/caf\udce9.txt", "")
+    world.write("conflict/.terraform.lock.hcl", '<<<<<<< HEAD\nprovider "a/b/c" {}\n=======\n>>>>>>> other\n')
     (world.project / "dangling/shared.tf").symlink_to("../missing.tf")
     world.write("units", "a file").write("environments/default.yaml", "replicas: 1\n")
 

@@ -353,10 +353,11 @@ def review_warnings(reviews: Iterable[tuple[str, AdoptionProblem]]) -> tuple[Dia
 def _review_files(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProblem]:
     fix = Sentence("correct the file, ", REGENERATE)
     invalid = [error for module in root.modules for error in module.syntax_errors]
-    for path in (*(path for module in root.modules for path in module.files), *root.var_files):
+    data_files = (*root.var_files, posixpath.join(root.module.directory, _LOCK_FILE))
+    for path in (*(path for module in root.modules for path in module.files), *data_files):
         if tree.mode(path) and not tree.is_file(path):
             yield AdoptionProblem(f"The symlink {path} does not lead to a file in the repository.", fix, True)
-        elif path in root.var_files and tree.is_file(path) and read_backend_files(tree, [path]) is None:
+        elif path in data_files and tree.is_file(path) and read_backend_files(tree, [path]) is None:
             invalid.append(Location(path))
     yield from (AdoptionProblem(f"Cannot parse {location}.", fix, True, location) for location in invalid)
 
