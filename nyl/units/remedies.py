@@ -16,6 +16,7 @@ _SETTINGS = re.compile(
 _UNLOCK = re.compile(r"`nyl force-unlock -e ([\w.-]+) --unit ([\w.-]+) ([\w .:/'=-]+)`")
 _PARTIAL = re.compile(r"because of (?:(-[\w-]+) in (TF_\w+)|([a-z ]+)); run the command again with a complete plan")
 _OUTPUT = re.compile(r"output ([\w.-]+) is (?:missing|[a-z ]+, but is declared)")
+_REQUIRED_VERSION = re.compile(r"Unsupported (?:Terraform|OpenTofu) Core version")
 _INSTALL = Phrase(
     "install the program",
     in_workflow="install the program in `.github/actions/nyl-setup/action.yml`, or in your own workflow",
@@ -40,6 +41,8 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
         return Sentence("wait until the lock is released, or confirm that its holder has stopped and run ", line)
     if partial := _PARTIAL.search(message):
         return f"remove `{partial[1]}` from `{partial[2]}`" if partial[1] else "make the plan cover the whole module"
+    if _REQUIRED_VERSION.search(message):
+        return "install a version that meets `required_version`, and set it in `spec.version` or put it first on PATH"
     if category == FailureCategory.START and NOT_ON_PATH in message:
         return Sentence(_INSTALL)
     if category == FailureCategory.OUTPUTS:

@@ -205,6 +205,10 @@ def test_a_remote_without_a_default_branch_suggests_protected_refs(world: World)
             "only part was applied, because of -target in TF_CLI_ARGS; run the command again with a complete plan",
             "remove `-target` from `TF_CLI_ARGS`",
         ),
+        (
+            "tofu init exited with code 1: Unsupported OpenTofu Core version (main.tf line 2)",
+            "set it in `spec.version` or put it first on PATH",
+        ),
     ],
 )
 def test_the_step_for_a_recorded_failure_names_what_to_change(message: str, step: str) -> None:
