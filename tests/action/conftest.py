@@ -41,7 +41,13 @@ def promoting(world: World) -> World:
 
 
 @pytest.fixture
-def runner(world: World) -> Runners:
+def is_forked() -> bool:
+    """Whether the Action forks the warm nyl process. A module that tests the process itself overrides this."""
+    return "NYL_EXE" not in os.environ
+
+
+@pytest.fixture
+def runner(world: World, is_forked: bool) -> Runners:
     """Makes the runner of a job whose workspace is the project, or another checkout of it."""
 
     def make(
@@ -55,7 +61,8 @@ def runner(world: World) -> Runners:
     ) -> ActionsRunner:
         environ = clean_environment(world.tmp / "runner-home", NOBODY) | dict(machine or {})
         variables = {"GITHUB_RUN_ATTEMPT": str(attempt)} | ({"GITHUB_API_URL": api} if api else {})
-        return ActionsRunner(world.tmp, workspace or world.root, environ, event, variables=variables, **options)
+        options |= {"variables": variables, "is_forked": is_forked}
+        return ActionsRunner(world.tmp, workspace or world.root, environ, event, **options)
 
     return make
 

@@ -65,6 +65,12 @@ OUTPUTS = {"good": {"password": {"type": "string", "sensitive": True}}, "leaky":
 
 
 @pytest.fixture
+def is_forked() -> bool:
+    """A fork skips the interpreter's start-up and shutdown, which could also print a secret."""
+    return False
+
+
+@pytest.fixture
 def server() -> Iterator[GitHubServer]:
     with serve_github() as served:
         yield served

@@ -25,6 +25,12 @@ echo '::endgroup::'
 """
 
 
+@pytest.fixture
+def is_forked() -> bool:
+    """These tests cover how the Action starts and signals the nyl process."""
+    return False
+
+
 def test_a_plan_reports_its_result_everywhere_for_any_branch_name(world: World, runner: Runners) -> None:
     sha = world.pair().initialise().git("rev-parse", "HEAD")
     title = '`touch pwned`\n::error::x\n"; touch pwned'

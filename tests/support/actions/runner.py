@@ -21,6 +21,7 @@ from scripts.action_digest import digest_of
 from tests.support.actions.events import Event
 from tests.support.actions.expressions import Contexts, Status
 from tests.support.actions.files import RunnerFiles
+from tests.support.actions.forked import finish_step, install_stub
 from tests.support.actions.steps import STAND_INS, Inputs, StandIn, StepRun, StepsRun
 from tests.support.environment import nyl_executable
 from tests.support.process.warm import run_warm
@@ -71,7 +72,8 @@ class ActionsRunner:
     Action finds the nyl of the tests already installed.
 
     If `is_warm`, the Action forks the warm nyl process, and steps that only wait or show the status are skipped. That
-    is several times faster. Scripts then need `nyl` on the machine's PATH.
+    is several times faster. Scripts then need `nyl` on the machine's PATH. If `is_forked`, every step and script
+    runs, and only `nyl action run` is a fork.
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class ActionsRunner:
         watch: Mapping[str, Watch] | None = None,
         installs: bool = False,
         is_warm: bool = False,
+        is_forked: bool = False,
     ) -> None:
         self.temp = tmp / "runner-temp"
         self.temp.mkdir(parents=True, exist_ok=True)
@@ -97,6 +100,7 @@ class ActionsRunner:
         self.watch = watch or {}
         self.installs = installs
         self.is_warm = is_warm
+        self.is_forked = is_forked
         self._machine = dict(environ)
         self._job_variables = dict(variables or {})
         """What the job sets, such as GITHUB_API_URL for a server of the test."""
@@ -196,7 +200,10 @@ class ActionsRunner:
         program = self.temp / f"nyl-{digest_of(directory)}" / "bin" / "nyl"
         if not program.exists():
             program.parent.mkdir(parents=True)
-            program.symlink_to(nyl_executable())
+            if self.is_forked:
+                install_stub(program, self.temp)
+            else:
+                program.symlink_to(nyl_executable())
         return directory
 
     def _step(self, step: Mapping[str, Any], scope: _Scope) -> None:
@@ -260,7 +267,7 @@ class ActionsRunner:
         if watch is not None:
             watch(process)
         output, _ = process.communicate(timeout=SECONDS)
-        return process.returncode, output.decode(errors="replace")
+        return finish_step(self.temp, directory, SECONDS) or (process.returncode, output.decode(errors="replace"))
 
     def _variables(self, contexts: Contexts) -> dict[str, str]:
         """The machine's variables, and those that the runner sets for every step."""

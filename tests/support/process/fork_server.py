@@ -130,9 +130,8 @@ class Server:
             self._settling.append(request["settle"])
             self._reap()
             return
-        outputs = [
-            os.open(request[each], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600) for each in ("stdout", "stderr")
-        ]
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND  # both streams may go to one file
+        outputs = [os.open(request[each], flags, 0o600) for each in ("stdout", "stderr")]
         pid = os.fork()
         if pid == 0:
             _become_nyl(request, outputs, descriptors)

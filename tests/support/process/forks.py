@@ -173,7 +173,7 @@ class Forks:
         self._calls.pop(call.number, None)
         result = call.ended()
         call.stdout.unlink()
-        call.stderr.unlink()
+        call.stderr.unlink(missing_ok=True)
         assert "Traceback (most recent call last)" not in result.stdout + result.stderr, result
         return result
 
