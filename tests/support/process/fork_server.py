@@ -25,7 +25,8 @@ _PR_SET_CHILD_SUBREAPER = 36
 
 _IMPORTED_LATER = (
     *("git", "jsonschema", "yaml", "jinja2", "rich.console", "rfc8785", "pathspec", "uuid_utils"),
-    *("difflib", "encodings.utf_8_sig", "sqlite3"),
+    *("difflib", "encodings.utf_8_sig", "sqlite3", "importlib.metadata"),
+    *("github", "github.Repository", "requests", "tenacity"),
 )
 """What modules of nyl import when it is needed."""
 
@@ -237,6 +238,21 @@ def _import_everything() -> None:
         importlib.import_module(name)
 
 
+def _fill_caches() -> None:
+    """Compute once what every child would derive from nyl's types, and which depends on nothing else."""
+    import jinja2
+    import msgspec
+
+    from nyl.state.model import documents
+    from nyl.state.storage import fields, reader
+
+    msgspec.json.Decoder(reader.CachedState)
+    for kind in vars(documents).values():
+        if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind.__module__ == documents.__name__:
+            fields._layout(kind)
+    jinja2.Environment().from_string("{{ a }}")
+
+
 def _respond(response: dict[str, Any]) -> None:
     os.write(1, json.dumps(response).encode() + b"\n")
 
@@ -245,7 +261,10 @@ def main() -> None:
     """Serves until the test process goes away."""
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
+    gc.disable()
     _import_everything()
+    _fill_caches()
+    gc.enable()
     gc.collect()
     gc.freeze()
     _respond({"ready": True})
