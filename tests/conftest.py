@@ -3,6 +3,7 @@
 Property tests use a few fixed examples; `--hypothesis-profile soak` uses many random ones.
 """
 
+import gc
 import os
 import signal
 from collections.abc import Iterator
@@ -14,6 +15,9 @@ from tests.support.environment import QUICK_PATH, TOOLS
 from tests.support.servers.kube_api import KubeApi, kube_api_server
 
 os.environ["PATH"] = QUICK_PATH or os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
+
+# Collection creates a million objects that live until exit. By default, Python scans them for cycles again and again.
+gc.set_threshold(50_000)
 
 _ANYWHERE = settings(deadline=None, database=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
@@ -60,6 +64,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         passed = set(config.cache.get(_QUICK_PASSES, []))
         config.hook.pytest_deselected(items=[item for item in items if item.nodeid in passed])
         items[:] = [item for item in items if item.nodeid not in passed]
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter", config: pytest.Config) -> None:
