@@ -1,6 +1,7 @@
 """Kubernetes projects on disk: the resources of the guide, small enough to read in a test."""
 
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ from nyl.kubernetes.declared.declarations import Declarations
 from nyl.project.config import load_config
 from nyl.project.files.trees import WorktreeTree
 from nyl.project.loading.discovery import Project, discover
-from nyl.units.registry import DriverRegistry
+from nyl.units.registry import DriverRegistry, installed_groups
 
 CLUSTER = """\
 apiVersion: k8s.gitops.nyl/v1
@@ -76,6 +77,10 @@ PROJECT: Mapping[str, str | bytes] = {
 """One Release of one group on one target."""
 
 
+find_drivers = cache(installed_groups)
+"""Search the installed packages for drivers only once, because that takes longer than most of these tests."""
+
+
 def kubernetes_project(root: Path, files: Mapping[str, str | bytes] = PROJECT, config: str = "") -> Project:
     """The project of some new files, without a repository."""
     for name, content in files.items():
@@ -83,7 +88,7 @@ def kubernetes_project(root: Path, files: Mapping[str, str | bytes] = PROJECT, c
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.encode() if isinstance(content, str) else content)
     tree = WorktreeTree(root, None, {name: Changed(ChangeKind.UNTRACKED) for name in files}, "")
-    return discover(tree, load_config(config.encode()), DriverRegistry(), Cache(None))
+    return discover(tree, load_config(config.encode()), DriverRegistry(find_drivers), Cache(None))
 
 
 def declarations(root: Path, files: Mapping[str, str | bytes] = PROJECT, config: str = "") -> Declarations:

@@ -20,7 +20,7 @@ from nyl.project.files.trees import CommitTree, WholeTree
 from nyl.project.loading.discovery import discover
 from nyl.units.registry import DriverRegistry
 from tests.project.repositories import commit_all, new_repository, worktree_of
-from tests.support.kubernetes.project import PROJECT
+from tests.support.kubernetes.project import PROJECT, find_drivers
 
 PLAIN = RenderOptions()
 
@@ -76,7 +76,7 @@ class Site:
         file = f"{self.folder}/nyl.toml".lstrip("/")
         config = load_config(tree.read_many([file])[file], file)
         return RenderSession(
-            project=discover(tree, config, DriverRegistry(), self.cache),
+            project=discover(tree, config, DriverRegistry(find_drivers), self.cache),
             tree=tree,
             commit=commit,
             repository=self.repository,
