@@ -31,6 +31,7 @@ class Refactorings:
         self.stacks = [Stack("a", "a", "dev"), Stack("b", "b", "prod")]
         self.created = {"a": set(), "b": set()}
         self.history = []
+        self.empty_plans = set()
 
     def run(self, rounds=1):
         """Applies every kind of step once per round, in random order. Raises AssertionError."""
@@ -118,8 +119,15 @@ class Refactorings:
         return results
 
     def plan_is_empty(self, target):
+        source = self.world.project / "stacks" / target.directory
+        inputs = tuple(file.read_bytes() for file in (tfstate(self.world, target.directory), *source.glob("*.tf")))
+        if inputs not in self.empty_plans and self.manual_plan_is_empty(target, source):
+            self.empty_plans.add(inputs)
+        return inputs in self.empty_plans
+
+    def manual_plan_is_empty(self, target, source):
         copy = self.world.tmp / f"manual-{target.directory}"
-        shutil.copytree(self.world.project / "stacks" / target.directory, copy, dirs_exist_ok=True)
+        shutil.copytree(source, copy, dirs_exist_ok=True)
         options = {"cwd": copy, "env": self.world.environ, "capture_output": True}
         if not (copy / ".terraform").exists():
             backend = f"-backend-config=path={tfstate(self.world, target.directory)}"
