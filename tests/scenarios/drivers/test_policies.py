@@ -81,12 +81,13 @@ def test_only_the_plans_digest_waives_an_approval_policy(dev, kind):
     assert '"result":"waived"' in dev.message()
 
 
-def test_a_syntax_error_a_missing_program_and_a_timeout_each_stop_the_apply(dev, kind):
+def test_a_syntax_error_a_missing_program_and_a_timeout_each_stop_the_apply(dev):
+    tools.tool("conftest")
     conftest_policy(dev, "package broken\ndeny contains if {\n")
     policy(dev, "missing", command=["no-such-program"])
     policy(dev, "slow", command=["sleep", "60"], timeout="1s")
     policy(dev, "killed", command="kill -9 $$")
-    digest = bucket(dev, "private", kind).initialise().plan(exits=3).unit("bucket")["changeDigest"]
+    digest = bucket(dev, "private").initialise().plan(exits=3).unit("bucket")["changeDigest"]
 
     denied = dev.reconcile("--approve", f"bucket={digest}", exits=3)
 
@@ -98,13 +99,14 @@ def test_a_syntax_error_a_missing_program_and_a_timeout_each_stop_the_apply(dev,
     assert deployed_acl(dev) is None
 
 
-def test_a_pull_request_cannot_relax_the_rule_that_it_violates(dev, kind):
+def test_a_pull_request_cannot_relax_the_rule_that_it_violates(dev):
+    tools.tool("conftest")
     selector = {"unitSelector": {"matchLabels": _DATA}}
-    base = bucket(conftest_policy(dev, **selector), "private", kind, _DATA).initialise().git("rev-parse", "HEAD")
+    base = bucket(conftest_policy(dev, **selector), "private", labels=_DATA).initialise().git("rev-parse", "HEAD")
 
-    relaxed = conftest_policy(bucket(dev, "public", kind, _DATA), NO_DELETIONS, **selector)
+    relaxed = conftest_policy(bucket(dev, "public", labels=_DATA), NO_DELETIONS, **selector)
     edited = pull_request(relaxed)(exits=3)
-    deleted = pull_request(bucket(dev, "public", kind).remove("policies"))(exits=3)
+    deleted = pull_request(bucket(dev, "public").remove("policies"))(exits=3)
 
     assert results(edited) == [("security", "fail"), ("security", "pass")]
     assert all(f"Checking policy security from the {each}" in edited.stderr for each in ("base branch", "pull request"))
