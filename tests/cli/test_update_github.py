@@ -36,12 +36,13 @@ secrets = ["TOKEN=PRODUCTION_TOKEN"]
 
 
 def test_settings_reach_the_workflows_and_edits_need_force(world: World) -> None:
+    actionlint = tool("actionlint")
     world.environment().unit("a", verify=["true"]).nyl("init", "--github", "--action", "acme/nyl@v1")
     world.environment("production").write("nyl.toml", SETTINGS)
     assert world.report("update", "github", "--check", exits=2).codes == {"NYL-WORKFLOW-OUTDATED"}
     world.nyl("update", "github")
     world.nyl("update", "github", "--check")
-    subprocess.run([tool("actionlint")], cwd=world.root, check=True)
+    subprocess.run([actionlint], cwd=world.root, check=True)
     workflows = world.root / ".github/workflows"
     assert all(text in (workflows / "nyl-deploy.yml").read_text() for text in ("PRODUCTION_TOKEN", "acme/nyl@v1"))
 

@@ -1,10 +1,13 @@
 """A unit with an unreadable declaration is never treated as removed."""
 
+from pathlib import Path
+
 import pytest
 
 from nyl.core.codes import Code
 from nyl.engine.prepare.declaration_checks import filter_warnings, unreadable_warnings
 from tests.engine.projects import initialised, planned, reconciled, refusal, verdicts, workspace
+from tests.support.worlds.copies import copied
 from tests.support.worlds.world import World
 
 UNREADABLE = Code.DECLARATION_UNREADABLE
@@ -12,7 +15,11 @@ POINTER = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'a' * 64}\ns
 
 
 @pytest.fixture
-def recorded(world: World) -> World:
+def recorded(tmp_path: Path) -> World:
+    return copied(tmp_path, _recorded)
+
+
+def _recorded(world: World) -> World:
     world.write("old.yaml", POINTER).environment().unit("a").unit("b")
     reconciled(initialised(world))
     return world

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support import tools
 from tests.support.faults.crashes import die_in
+from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import command, from_unit, resource
 from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.world import World
@@ -39,7 +40,11 @@ def results(world: World, *options: str, exits: int = 0) -> dict[str, str]:
 
 
 @pytest.fixture
-def deployed(world: World) -> World:
+def deployed(tmp_path: Path) -> World:
+    return copied(tmp_path, _deployed)
+
+
+def _deployed(world: World) -> World:
     declare(world.environment(), "bucket").initialise().reconcile()
     return world.forget()
 

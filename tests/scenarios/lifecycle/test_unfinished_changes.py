@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.faults.crashes import die_in
+from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import command, from_unit
 
 CLOUD = '"${HOME%/*}"/cloud'
@@ -47,8 +48,12 @@ def deploy(world, *arguments, exits=0):
 
 
 @pytest.fixture
-def shop(world):
+def shop(tmp_path):
     """A deployed `app` that uses `db`."""
+    return copied(tmp_path, _shop)
+
+
+def _shop(world):
     world.environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
     declare(declare(world, "db"), "app", uses=["db"]).initialise().reconcile()
     return world.forget()
