@@ -4,7 +4,7 @@ import json
 import os
 import pwd
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from types import MappingProxyType
@@ -166,6 +166,29 @@ def missing_credentials(
     if not has_env_secrets:
         return admit_unit(spec, environ, None).missing
     return admit_unit(spec, environ, VariableSecrets(environ), keys).missing
+
+
+def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the runner's variables that a unit receives if they are set, sorted."""
+    env, candidates = spec.get("env", {}), dict.fromkeys(names, "")
+    entries = (*env.get("passthrough", ()), *env.get("optional", ()))
+    matched = {name for entry in entries for name in _matching(entry, candidates)}
+    return tuple(sorted(matched.difference(env.get("values", ()), env.get("secrets", ()))))
+
+
+def withheld_secrets(
+    spec: Mapping[str, Any], environ: Mapping[str, str], declared: Iterable[str], receipt: ReceiptFacts | None
+) -> tuple[str, ...]:
+    """Return the GitHub secrets that a unit receives in a deployment, but not in this job.
+
+    A job cannot distinguish a secret behind the gate from an undefined one, so the receipt decides. Before the first
+    deployment, the `declared` secrets in `passthrough` count, and those in `optional` do not.
+    """
+    received = receipt.secret_variables if receipt else None
+    if received is None:
+        received = tuple(name for name in declared if _admits(spec.get("env", {}).get("passthrough", ()), name))
+    withheld = environ.get(WITHHELD_VARIABLES, "").split()
+    return requested_variables(spec, (name for name in received if _admits(withheld, name) and not environ.get(name)))
 
 
 def explain_withheld(failed: Failed, spec: Mapping[str, Any], environ: Mapping[str, str]) -> Failed:

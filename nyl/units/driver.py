@@ -73,6 +73,8 @@ class ReceiptFacts:
     """Whether to overwrite manual changes, because drift was detected or an operator forced the run."""
     allows_empty_secrets: bool = False
     """Whether the unit was recorded by a release that passed empty secrets, so that its spec does not list them."""
+    secret_variables: tuple[str, ...] | None = None
+    """The variables from GitHub secrets that the execution received. None if there is no receipt."""
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ stop the unit for them. Messages never contain a variable's value.
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
 
@@ -17,7 +17,9 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.project.config import ProjectConfig
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
-from nyl.units.admission import covers
+from nyl.units.admission import covers, requested_variables, withheld_secrets
+from nyl.units.driver import ReceiptFacts
+from nyl.units.outcomes import Failed, FailureCategory
 
 _TARGETS = {
     "a Kubernetes cluster": (
@@ -98,6 +100,29 @@ class Start(Struct, frozen=True):
     operation: Operation
     arguments: Sequence[str] = ()
     """The arguments of a native command."""
+    secrets: tuple[str, ...] = ()
+    """The variables that the unit requests and that GitHub secrets supply, even if they are empty in this job."""
+    lacking: tuple[str, ...] = ()
+    """The result of `withheld_secrets`."""
+
+    @classmethod
+    def of(
+        cls,
+        spec: Mapping[str, Any],
+        environ: Mapping[str, str],
+        operation: Operation,
+        arguments: Sequence[str],
+        declared: Collection[str],
+        receipt: ReceiptFacts | None,
+    ) -> "Start":
+        """Collect the facts for a unit. `declared` has the names of all variables that GitHub secrets supply."""
+        secrets, lacking = requested_variables(spec, declared), withheld_secrets(spec, environ, declared, receipt)
+        return cls(spec, runner_variables(spec, environ), operation, arguments, secrets, lacking)
+
+    def failure(self, unused: Collection[str]) -> Failed | None:
+        """Return a failure if the tool would use a default or an empty value in place of a secret."""
+        missing = [f"environment variable {name} is not set in this job" for name in self.lacking if name not in unused]
+        return Failed(FailureCategory.CREDENTIALS, True, "; ".join(missing), started=False) if missing else None
 
 
 class Preflight(Struct, frozen=True):
@@ -106,6 +131,8 @@ class Preflight(Struct, frozen=True):
     withheld: tuple[Withheld, ...] = ()
     warnings: tuple[Diagnostic, ...] = ()
     """Problems in the unit's declaration."""
+    unused: tuple[str, ...] = ()
+    """The variables in `Start.lacking` that the tool would ignore."""
 
 
 class Choices(Struct, frozen=True):

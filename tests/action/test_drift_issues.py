@@ -130,8 +130,12 @@ def test_a_secret_behind_the_gate_opens_no_issue_and_closes_none(
         "api", verify=["sh", "-c", f"[ ! -e '{drifted}' ] || exit 2"], env={"secrets": {"KEY": "key"}}
     )
     world.unit("dns", verify=["sh", "-c", '[ -n "${ZONE-}" ]'], env={"optional": ["ZONE"]})
-    world.write("nyl.toml", '[github]\nsecrets = ["NYL_SECRET_KEY", "ZONE"]\n').initialise().reconcile(environ=secret)
-    machine = {"NYL_ACTION_PASSED": "NYL_SECRET_KEY ZONE", "NYL_SECRET_KEY": "", "ZONE": ""}
+    world.unit("role", verify=["sh", "-c", '[ -n "${ID-}" ] || exit 2'], env={"optional": ["ID"]})
+    world.unit("unset", verify=["true"], env={"optional": ["ZONE"]})
+    world.write("nyl.toml", '[github]\nsecrets = ["NYL_SECRET_KEY", "ZONE", "ID"]\n').initialise()
+    secret["ID"] = "210987654321"
+    world.reconcile(environ=secret)
+    machine = {"NYL_ACTION_PASSED": "NYL_SECRET_KEY ZONE ID", "NYL_SECRET_KEY": "", "ZONE": ""}
 
     def verify() -> StepsRun:
         job = runner(schedule(world.git("rev-parse", "HEAD")), api=server.address, machine=machine)
@@ -139,8 +143,8 @@ def test_a_secret_behind_the_gate_opens_no_issue_and_closes_none(
 
     withheld = verify()
     assert (withheld.failed, server.issues) == (False, [])
-    assert withheld.step("run").summary.count("NYL-VERIFY-WITHHELD") == 2
-    assert "2 unverified" in withheld.step("run").summary
+    assert withheld.step("run").summary.count("NYL-VERIFY-WITHHELD") == 3
+    assert "3 unverified" in withheld.step("run").summary
 
     drifted.touch()
     world.report("verify", "-e", "dev", environ=secret | {"ZONE": "example.com"}, exits=3)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from nyl.units.admission import NoSecrets, admit_unit
+from nyl.units.driver import ReceiptFacts
 from nyl.units.terraform.analysis.configuration import parse_module
 from nyl.units.terraform.backend import Backend
 from nyl.units.terraform.overrides import find_override
@@ -201,3 +202,27 @@ def test_a_secret_in_a_variable_that_is_not_sensitive_gets_a_warning(declaration
     spec = {"source": {"path": "app"}, "env": {"secrets": {"TF_VAR_pw": "password", "other": "password"}}}
     module = parse_module({"main.tf": f"variable {declaration}\n".encode()}, "tofu")
     assert len(list(exposed_secrets(spec, lambda: module))) == count
+    assert len(list(exposed_secrets({"source": spec["source"]}, lambda: module, ["TF_VAR_pw", "other"]))) == count
+
+
+@pytest.mark.parametrize(
+    ("env", "received", "withheld", "is_lacking"),
+    [
+        ({"passthrough": ["ID"]}, None, "ID", True),
+        ({"passthrough": ["I*"]}, None, "ID", True),
+        ({"optional": ["ID"]}, None, "ID", False),
+        ({"optional": ["ID"]}, ("ID",), "ID", True),
+        ({"optional": ["ID"]}, ("ID",), "*", True),
+        ({"optional": ["ID"]}, ("ID",), "", False),
+        ({"passthrough": ["I*"]}, (), "ID", False),
+        ({"passthrough": ["I*"], "values": {"ID": "1"}}, ("ID",), "ID", False),
+        ({}, ("ID",), "ID", False),
+    ],
+)
+def test_a_unit_lacks_a_withheld_secret_that_its_deployment_receives(
+    env: dict[str, object], received: tuple[str, ...] | None, withheld: str, is_lacking: bool
+) -> None:
+    environ, receipt = {"NYL_WITHHELD_VARIABLES": withheld, "ID": ""}, ReceiptFacts(secret_variables=received)
+    start = Start.of({"env": env}, environ, Operation.PLAN, (), ["ID"], receipt)
+    assert (start.failure(()) is not None) == is_lacking
+    assert start.failure(["ID"]) is None

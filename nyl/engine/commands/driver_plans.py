@@ -64,6 +64,8 @@ class Plannable(Struct, frozen=True):
     """What policies select by: the project of an execution, or the document of a teardown."""
     recorded: ReceiptFacts | None = None
     """Set for a teardown."""
+    last: ReceiptFacts | None = None
+    """Set for an execution."""
 
 
 class SpooledPlan(Struct, frozen=True):
@@ -270,7 +272,9 @@ def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | Spoo
             return planned
         return (policies.preview(planned, context) if policies else None) or replace(planned, document=None)
 
-    outcome = executor.work(change.unit, change.place, plan_and_check, spec=change.spec, recorded=change.recorded)
+    outcome = executor.work(
+        change.unit, change.place, plan_and_check, spec=change.spec, recorded=change.recorded, last=change.last
+    )
     spool = workspace.spool
     if spool and isinstance(outcome, Planned) and isinstance(text := spool.store(outcome.text), SpooledText):
         return SpooledPlan(replace(outcome, text=""), text)
@@ -302,7 +306,7 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
         context.execution_key = resolution.key or ""
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
-    return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project)
+    return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project, last=receipt)
 
 
 def _stopped(unit: UnitReport, stop: Stop) -> UnitReport:

@@ -212,6 +212,7 @@ class ReconcileRun(Run):
             approver=self._approver,
             reapply={"by": str(self._transaction.identity), "reason": request.reason or ""},
             secret_values=self._workspace.secret_values,
+            secret_variables=lambda: self._workspace.secret_variables,
         )
         permissions = Permissions(
             request.deletions.teardown,

@@ -141,7 +141,12 @@ class InputCheck:
 
     def _source_warnings(self, unit: CheckedUnit, source: SourceField) -> list[Diagnostic]:
         check = getattr(unit.driver, "source_warnings", None)
-        warnings = check(unit.rendered.spec, self.tree, self.content.rooted(source.path)) if check else ()
+        if check is None:
+            return []
+        from nyl.units.admission import requested_variables
+
+        secrets = requested_variables(unit.rendered.spec, self._workspace.secret_names)
+        warnings = check(unit.rendered.spec, self.tree, self.content.rooted(source.path), secrets)
         return [replace(warning, unit=unit.name, location=unit.rendered.location) for warning in warnings]
 
     def _check_source_path(self, source: SourceField) -> None:

@@ -238,7 +238,13 @@ class _Verification:
         assert receipt is not None
         artifacts = {key: artifact(snapshot, name, key) for key in receipt.artifacts}
         allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
-        return ReceiptFacts(receipt.outputs, artifacts, observed.unit.uid, allows_empty_secrets=allows_empty)
+        return ReceiptFacts(
+            receipt.outputs,
+            artifacts,
+            observed.unit.uid,
+            allows_empty_secrets=allows_empty,
+            secret_variables=receipt.secret_variables,
+        )
 
     def _has_new_findings(self, results: _Results, snapshot: StateSnapshot) -> bool:
         return bool(changed_attestations(results.checks, snapshot)) or any(

@@ -143,12 +143,17 @@ class Workspace:
         return load_config((self.folder / FILE_NAME).read_bytes(), file)
 
     @cached_property
-    def secret_variables(self) -> Mapping[str, str]:
-        """The runner's variables that nyl.toml or the running workflow fills from GitHub secrets."""
+    def secret_names(self) -> frozenset[str]:
+        """The names of the variables that nyl.toml or the running workflow fills from GitHub secrets."""
         names = self._workflow_secrets()
         with suppress(NylError):  # an operation that needs nyl.toml reports its errors
             names |= self.config.github.secret_variables
-        return {name: self.environ[name] for name in sorted(names) if self.environ.get(name)}
+        return frozenset(names)
+
+    @cached_property
+    def secret_variables(self) -> Mapping[str, str]:
+        """The `secret_names` that have a value in this job."""
+        return {name: self.environ[name] for name in sorted(self.secret_names) if self.environ.get(name)}
 
     def secret_values(self) -> tuple[str, ...]:
         """Return the values of the `secret_variables`, and the `stored_secrets`."""

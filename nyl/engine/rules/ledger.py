@@ -196,7 +196,13 @@ class Ledger(Struct, dict=True):
         if observed is None or observed.receipt is None:
             return ReceiptFacts(uid=uid, allows_empty_secrets=allows_empty)
         artifacts = {name: self.artifact(unit, name) for name in observed.receipt.artifacts}
-        return ReceiptFacts(observed.receipt.outputs, artifacts, uid, allows_empty_secrets=allows_empty)
+        return ReceiptFacts(
+            observed.receipt.outputs,
+            artifacts,
+            uid,
+            allows_empty_secrets=allows_empty,
+            secret_variables=observed.receipt.secret_variables,
+        )
 
     def provenance_of(self, unit: str) -> Provenance | None:
         """Return the origin of the unit's latest receipt: a run or the snapshot."""

@@ -99,6 +99,8 @@ class RunFacts(Struct, frozen=True):
     """Who forced units with --reapply, and why."""
     secret_values: Callable[[], Collection[str]] = tuple
     """Returns the GitHub secrets that receipts locate in their outputs."""
+    secret_variables: Callable[[], Collection[str]] = tuple
+    """Returns the names of the variables that have the value of a GitHub secret."""
 
     @classmethod
     def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
@@ -261,6 +263,8 @@ def receipt_checkpoint(
     approval: Data | None = None,
 ) -> Checkpoint:
     """Return a successful execution's checkpoint. Sensitive outputs are never recorded."""
+    from nyl.units.admission import requested_variables
+
     declared = unit.rendered.outputs
     outputs = {
         name: value for name, value in outcome.outputs.items() if name in declared and not declared[name].sensitive
@@ -279,6 +283,7 @@ def receipt_checkpoint(
         artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
         approval=approval,
         dependency_runs=document.inputs.dependency_runs,
+        secret_variables=requested_variables(document.resolved_spec, facts.secret_variables()),
     )
     if outputs and (secrets := facts.secret_values()):
         from nyl.core.masking import secret_ranges

@@ -48,7 +48,7 @@ from nyl.units.outcomes import (
     VerifyOutcome,
 )
 from nyl.units.streams import UnitLogs
-from nyl.units.withheld import Choices, Operation, Preflight, Start, runner_variables, withheld_targets
+from nyl.units.withheld import Choices, Operation, Preflight, Start, withheld_targets
 
 if TYPE_CHECKING:
     from nyl.engine.model.policies import PolicyResult
@@ -208,10 +208,11 @@ class UnitExecutor(Struct, frozen=True):
         *,
         operation: Operation = Operation.PLAN,
         arguments: Sequence[str] = (),
+        last: ReceiptFacts | None = None,
     ) -> _Outcome | Failed:
         """Prepare a slot for a unit and call `act` in it. A failure during preparation has no effects.
 
-        `spec` is a declared unit's resolved spec. A recorded unit already has one, and passes `recorded` instead.
+        A declared unit passes its resolved `spec` and `last` receipt, and a recorded one passes `recorded` instead.
         `arguments` are those of a native command.
         """
         from nyl.units.context import private_folder
@@ -220,9 +221,8 @@ class UnitExecutor(Struct, frozen=True):
         if request is not None and request.error is not None:
             return self._refuse(unit, request.error)
         rendered, workspace = unit.rendered, self.invocation.workspace
-        keys = secret_keys(unit.driver, rendered.spec)
         spec = spec or rendered.spec
-        admitted = admit_unit(spec, workspace.environ, self.secrets, keys, recorded)
+        admitted = admit_unit(spec, workspace.environ, self.secrets, secret_keys(unit.driver, rendered.spec), recorded)
         if missing := admitted.failure():
             return replace(missing, started=False)
         with ExitStack() as stack:
@@ -246,7 +246,7 @@ class UnitExecutor(Struct, frozen=True):
             context.check_claims = partial(self._confirm, unit) if request else None
             self._announce(unit, place.warnings(self.environment, unit.driver), context)
             self.warnings.extend(admitted.warnings(self.environment, unit.name, workspace.secret_variables))
-            start = Start(spec, runner_variables(spec, workspace.environ), operation, arguments)
+            start = Start.of(spec, workspace.environ, operation, arguments, workspace.secret_names, recorded or last)
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
                 return stopped
             call: Callable[[UnitContext], _Outcome | Failed] = act
@@ -276,7 +276,7 @@ class UnitExecutor(Struct, frozen=True):
             return Failed(FailureCategory.VARIABLES, True, ". ".join(stops), started=False)
         withheld = (*withheld_targets(start.spec, self.invocation.workspace.environ), *found.withheld)
         self._announce(unit, (*map(choices.warning, withheld), *(found.warnings if is_editable else ())), context)
-        return None
+        return start.failure(found.unused)
 
     def _announce(self, unit: CheckedUnit, warnings: Iterable[Diagnostic], context: UnitContext) -> None:
         """Print each warning once now, because the report comes too late for a user who wants to cancel the run."""

@@ -264,6 +264,8 @@ class Receipt(Document, frozen=True):
     """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier releases."""
     secret_ranges: Mapping[str, tuple[tuple[int, int], ...]] = {}
     """Output name -> the start and end of each GitHub secret in its canonical JSON, for jobs that lack the secret."""
+    secret_variables: tuple[str, ...] = ()
+    """The names of the variables from GitHub secrets that the execution received with a value."""
 
 
 class Work(StrEnum):

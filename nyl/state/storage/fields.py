@@ -267,7 +267,7 @@ _RULES: dict[type, _Rules] = {
     ),
     model.Receipt: _Rules(
         "executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
-        "approval abandonedTeardown dependencyRuns secretRanges",
+        "approval abandonedTeardown dependencyRuns secretRanges secretVariables",
         defaults={"versions": NODEFAULT},
         always=("dependencyRuns",),
         read=_read_receipt,

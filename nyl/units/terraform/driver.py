@@ -109,9 +109,11 @@ class TerraformDriver:
         """Check for withheld variables that would change the plan or select another state."""
         return preflight(self.program, start, context)
 
-    def source_warnings(self, spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Iterable[Diagnostic]:
-        """Check the module for `nyl validate`."""
-        return exposed_secrets(spec, partial(read_module, tree, directory, self.program))
+    def source_warnings(
+        self, spec: Mapping[str, Any], tree: SourceTree, directory: str, secrets: Iterable[str] = ()
+    ) -> Iterable[Diagnostic]:
+        """Check the module for `nyl validate`. `secrets` are the unit's variables from GitHub secrets."""
+        return exposed_secrets(spec, partial(read_module, tree, directory, self.program), secrets)
 
     def plan(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Create a plan without locking the state."""

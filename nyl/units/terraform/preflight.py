@@ -44,7 +44,10 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
     root = _RootModule(program, start.spec, context)
     withheld = withheld_variables(program, start, context.variables, lambda: root.backend)
     withheld = with_overrides(withheld, start, context.variables, root.override)
-    return Preflight(tuple(withheld), tuple(exposed_secrets(start.spec, lambda: root.module)))
+    warnings = exposed_secrets(start.spec, lambda: root.module, start.secrets)
+    inputs = (name for name in start.lacking if name.startswith("TF_VAR_"))
+    unused = (name for name in inputs if not _is_read(name, start.spec, lambda: root.module))
+    return Preflight(tuple(withheld), tuple(warnings), tuple(unused))
 
 
 def withheld_variables(
@@ -82,23 +85,31 @@ def with_overrides(
             yield Withheld(name, problem, alternative=_move(override))
 
 
-def exposed_secrets(spec: Mapping[str, Any], module: Callable[[], Module]) -> Iterator[Diagnostic]:
+def exposed_secrets(
+    spec: Mapping[str, Any], module: Callable[[], Module], github_secrets: Iterable[str] = ()
+) -> Iterator[Diagnostic]:
     """Warn about secrets in variables that the tool prints. nyl can mask only a secret's current value."""
-    for variable, key in spec.get("env", {}).get("secrets", {}).items():
+    secrets = {variable: f"secret {key}" for variable, key in spec.get("env", {}).get("secrets", {}).items()}
+    for variable, secret in (secrets | dict.fromkeys(github_secrets, "a GitHub secret")).items():
+        if not _is_read(variable, spec, module):
+            continue
         name = variable.removeprefix("TF_VAR_")
-        if name == variable or name in spec.get("variables", {}):
-            continue
-        declared = module().variables.get(name)
-        if declared is None:
-            continue
-        if all(declared.settings.get(mark) in (None, False, "false") for mark in ("sensitive", "ephemeral")):
+        if all(
+            module().variables[name].settings.get(mark) in (None, False, "false") for mark in ("sensitive", "ephemeral")
+        ):
             yield Diagnostic(
                 Code.SECRET_NOT_SENSITIVE,
-                f"Variable {name} receives secret {key}, but is not sensitive. After the secret is rotated, a plan "
+                f"Variable {name} receives {secret}, but is not sensitive. After the secret is rotated, a plan "
                 "can print its previous value.",
                 f'add `sensitive = true` to `variable "{name}"` in the module `{spec["source"]["path"]}`',
                 Severity.WARNING,
             )
+
+
+def _is_read(variable: str, spec: Mapping[str, Any], module: Callable[[], Module]) -> bool:
+    """Return whether an environment variable sets one of the module's variables."""
+    name = variable.removeprefix("TF_VAR_")
+    return name != variable and name not in spec.get("variables", {}) and name in module().variables
 
 
 @dataclass
