@@ -188,17 +188,17 @@ def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]
     return {text for text in (*distinctive, *short) if not any(text in name for name in names)}
 
 
-def secret_ranges(outputs: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Locate the values of secret variables in each output's canonical JSON. Outputs without one are omitted."""
+def secret_ranges(values: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
+    """Locate the secrets in each value's canonical JSON. Values without one are omitted."""
     masker = Masker(secret_texts(secrets))
-    ranges = {name: tuple(masker.ranges(canonical_json(value).decode())) for name, value in outputs.items()}
+    ranges = {name: tuple(masker.ranges(canonical_json(value).decode())) for name, value in values.items()}
     return {name: found for name, found in ranges.items() if found}
 
 
-def located_secrets(outputs: Mapping[str, Any], ranges: Mapping[str, Iterable[tuple[int, int]]]) -> Iterator[str]:
+def located_secrets(values: Mapping[str, Any], ranges: Mapping[str, Iterable[tuple[int, int]]]) -> Iterator[str]:
     """Yield the texts that `secret_ranges` located."""
-    for name in outputs.keys() & ranges.keys():
-        document = canonical_json(outputs[name]).decode()
+    for name in values.keys() & ranges.keys():
+        document = canonical_json(values[name]).decode()
         for start, end in ranges[name]:
             text = document[start:end]
             with suppress(ValueError):  # the range may span more than the inside of one string

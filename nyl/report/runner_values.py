@@ -1,9 +1,9 @@
-"""Hide the runner's secret and Terraform variables in reports that become comments, summaries or artifacts."""
+"""Hide the runner's secret and Terraform variables in reports that become logs, comments, summaries or artifacts."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from msgspec import Struct
 
@@ -13,6 +13,7 @@ from nyl.core.structs import replace
 from nyl.core.system import SpooledText
 from nyl.engine.model.results import EnvironmentReport, Report, UnitReport
 
+_T = TypeVar("_T")
 _IDENTIFIERS = frozenset(
     {"environment", "unit", "kind", "run", "source", "desired", "observed", "tree", "project", "location", "graph"}
     | {"execution_key", "change_digest", "inputs_digest", "own_inputs_digest", "moved_from"}
@@ -35,8 +36,7 @@ def without_runner_values(
     With `keeps_outputs`, for programs that read them, outputs and details lose only the declared `secrets`.
     """
     sections = report.environments
-    names = {name for section in sections for name in (section.environment, *(row.unit for row in section.units))}
-    names |= {section.source or "" for section in sections}
+    names = _names(report)
     declared, values = RunnerValues({}, (), names, secrets), RunnerValues(environ, public, names, secrets)
     if not values.is_empty:
         kept = _IDENTIFIERS | {"outputs", "details"} if keeps_outputs else _IDENTIFIERS
@@ -46,6 +46,24 @@ def without_runner_values(
     if not any(has_url_password(row.outputs) for section in sections for row in section.units):
         return report
     return cast(Report, _masked(report, mask_urls, _IDENTIFIERS))
+
+
+def without_secrets(report: Report, secrets: Collection[str]) -> Report:
+    """Mask the GitHub secrets in a report that is printed as text."""
+    mask = RunnerValues({}, (), _names(report), secrets).mask
+    return _without_secret_data(cast(Report, _masked(report, mask, _IDENTIFIERS)), mask)
+
+
+def event_without_secrets(event: _T, secrets: Collection[str]) -> _T:
+    """Mask the GitHub secrets in a progress event or a diagnostic."""
+    names = [getattr(event, field, None) or "" for field in ("environment", "unit")]
+    return cast(_T, _masked(event, RunnerValues({}, (), names, secrets).mask, _IDENTIFIERS))
+
+
+def _names(report: Report) -> set[str]:
+    sections = report.environments
+    names = {name for section in sections for name in (section.environment, *(row.unit for row in section.units))}
+    return names | {section.source or "" for section in sections}
 
 
 def _without_secret_data(report: Report, mask: Callable[[str], str]) -> Report:

@@ -1,6 +1,6 @@
 """The entry point to an environment's state: reading, initialising and leasing it."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -50,8 +50,8 @@ class StateParts(Struct, frozen=True):
     owner: "StateOwner | None" = None
     """The project that uses the store; None disables the ownership check."""
     fetcher: StateFetcher = field(default_factory=StateFetcher)
-    on_read: Callable[[StateSnapshot], None] | None = None
-    """Receives each state that is read."""
+    secrets: set[str] = set()
+    """Collects the GitHub secrets in the documents that are read."""
 
 
 class StateStore:
@@ -63,7 +63,7 @@ class StateStore:
 
     def __init__(self, parts: StateParts, environment: str, location: StateLocation) -> None:
         refs, paths = StateRefs(environment, location), StatePaths(location.path)
-        documents = DocumentReader(parts.reader, parts.cache, environment, paths)
+        documents = DocumentReader(parts.reader, parts.cache, environment, paths, parts.secrets)
         self._owner = parts.owner
         self._access = StateAccess(
             repository=parts.repository,
@@ -78,7 +78,6 @@ class StateStore:
             on_wait=parts.on_wait,
             is_local=parts.is_local,
             fetcher=parts.fetcher,
-            on_read=parts.on_read,
         )
 
     @property

@@ -16,7 +16,7 @@ from tests.support.actions.events import push
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
-from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.declarations import command, from_unit, resource
 from tests.support.worlds.world import World
 
 WORD = "cnry/W0rd+4fd1?&=ü"
@@ -163,6 +163,38 @@ def test_a_secret_in_an_output_reaches_its_consumers_but_no_report_of_any_job(wo
     assert "account ***" in files["plan"].read_text()
     assert '"arn": "arn:***:db"' in files["status"].read_text()
     assert [name for name, file in files.items() if account in file.read_text()] == []
+
+
+def test_a_copied_secret_stays_masked_in_another_environment_after_its_rotation(world: World) -> None:
+    old, new = "210987654321", "345678901234"
+    for name in ("staging", "production"):
+        world.environment(name, unitSelector={"matchLabels": {"in": name}})
+    build = {"labels": {"in": "staging"}, "env": {"passthrough": ["ACCOUNT"]}}
+    world.unit("build", writes={"image": "$ACCOUNT.ecr/app:1"}, **build)
+    sources = {"app": from_unit("build", "image", "staging"), "job": {"fromPromotion": {"path": "p", "value": "image"}}}
+    for name, image in sources.items():
+        steps = {"verify": ["sh", "-c", 'echo "expected $0"; exit 2', image], "teardown": ["echo", image]}
+        world.write(f"units/{name}.yaml", command(name, ["echo", image], {"in": "production"}, **steps))
+    values = {"image": {"select": {"unit": "build", "output": "image"}}}
+    path = {"from": {"environment": "staging"}, "to": {"environment": "production"}, "values": values}
+    world.write("p.yaml", resource("gitops.nyl/v1", "PromotionPath", "p", path))
+    world.write("nyl.toml", '[github]\nsecrets = ["ACCOUNT"]\n').initialise("staging", "production")
+    world.reconcile("-e", "staging", environ={"ACCOUNT": old})
+    calls = [world.nyl("promote", "p"), world.nyl("reconcile", "-e", "production")]
+
+    world.unit("build", writes={"image": "$ACCOUNT.ecr/app:2"}, **build).commit()
+    world.reconcile("-e", "staging", environ={"ACCOUNT": new})
+    calls.append(world.nyl("promote", "p"))
+    calls += [world.nyl(name, "-e", "production", exits=None) for name in ("verify", "plan", "reconcile")]
+
+    for text in (call.stdout + call.stderr for call in calls):
+        assert "***.ecr/app:" in text
+        assert old not in text
+        assert new not in text
+    assert world.nyl("get", "output", "-e", "staging", "build/image").stdout == f"{new}.ecr/app:2\n"
+    refs = world.git("for-each-ref", cwd=world.origin)
+    world.reconcile("-e", "production", environ={"ACCOUNT": "another-secret"})
+    assert world.git("for-each-ref", cwd=world.origin) == refs
 
 
 def test_a_pull_request_cannot_unmask_a_secret_of_the_running_workflow(world: World) -> None:

@@ -27,7 +27,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.engine.model.events import Event, Listener
+from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, Facts, Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
@@ -64,6 +64,8 @@ class View(Struct, frozen=True):
     """Returns the lines that follow the diagnostics on a terminal."""
     holds_output: bool = False
     """Whether the report has the tools' results, so that a terminal shows their output only on failure."""
+    is_data: bool = False
+    """Whether programs read the text, such as rendered manifests, so that masking would corrupt it."""
 
     @property
     def is_interactive(self) -> bool:
@@ -76,8 +78,14 @@ class _DiagnosticCollector(Struct):
 
     listener: Listener
     diagnostics: list[Diagnostic] = []
+    secrets: Callable[[], Sequence[str]] = tuple
+    """Returns the GitHub secrets to mask. A unit's output is already masked."""
 
     def __call__(self, event: Event) -> None:
+        if not isinstance(event, UnitOutput) and (secrets := self.secrets()):
+            from nyl.report.runner_values import event_without_secrets
+
+            event = event_without_secrets(event, secrets)
         if isinstance(event, Diagnostic):
             self.diagnostics.append(event)
         else:
@@ -120,9 +128,8 @@ def run_operation(
                 cancellation=cancellation,
             )
             workspace.spool = Spool()
-            if targets:
-                workspace.secret_values()  # loads the variables here, where an error is reported
-                secrets = workspace.secret_values
+            workspace.secret_values()  # loads the variables here, where an error is reported
+            secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
             if view.is_interactive or report.activity is not None:
                 from nyl.engine.prepare.facts import with_facts
@@ -149,6 +156,7 @@ def run_operation(
         environ=environ,
         public_variables=public,
         secrets=secrets(),
+        is_data=view.is_data,
     )
     if view.is_interactive and view.summary is not None:
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal

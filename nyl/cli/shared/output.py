@@ -126,22 +126,29 @@ def emit(
     environ: Mapping[str, str] = _NO_VARIABLES,
     public_variables: Sequence[str] = (),
     secrets: Collection[str] = (),
+    is_data: bool = False,
 ) -> Exit:
     """Write a report to all destinations and return the exit code.
 
     `received` contains diagnostics emitted during the operation; duplicates are printed once. `environ` provides the CI
     context for Markdown reports, and the values that report files hide: the `secrets`, and the `TF_VAR_*`
-    variables that are not `public_variables`.
+    variables that are not `public_variables`. The terminal output hides the `secrets` too, unless it is JSON or
+    `is_data`.
     """
     if _ACTION_COMMAND in environ:
         received = with_workflow_fixes(replace(report, diagnostics=tuple(received)), environ).diagnostics
         report = with_workflow_fixes(report, environ)
     for target in targets:
         report = _write_target(report, target, environ, public_variables, secrets)
+    shown = report
+    if secrets:
+        from nyl.report.runner_values import without_secrets
+
+        shown = without_secrets(report, secrets)
     qualified = len(report.environments) > 1
     variables = environment_variables()
     with formatting_for(sys.stderr if write is write_err else sys.stdout, variables):
-        text = json_chunks(report_document(report)) if form is Form.JSON else as_text(report)
+        text = json_chunks(report_document(report)) if form is Form.JSON else as_text(report if is_data else shown)
         has_text = False
         try:
             for chunk in [text] if isinstance(text, str) else text:
@@ -152,7 +159,7 @@ def emit(
             unwritable = error.diagnostics
     with formatting_for(sys.stderr, variables):
         messages = diagnostics_text(
-            map(_for_display, worded_diagnostics(report, (*report.all_diagnostics, *received, *unwritable))),
+            map(_for_display, worded_diagnostics(shown, (*shown.all_diagnostics, *received, *unwritable))),
             qualified=qualified,
         )
     if messages:

@@ -133,4 +133,4 @@ def text_view(output: str, targets: "Sequence[Target]") -> "View":
         return "".join(f"{line}\n" for line in lines(content)) if stdout_is_a_terminal() else content
 
     print_utf8()
-    return View(Form(output), targets, as_text=text)
+    return View(Form(output), targets, as_text=text, is_data=True)

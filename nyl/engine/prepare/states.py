@@ -191,18 +191,9 @@ class States(Struct, dict=True):
             is_local=is_local,
             owner=WorkspaceOwner(workspace, location),
             fetcher=self._fetcher,
-            on_read=self._collect_secrets,
+            secrets=workspace.stored_secrets,
         )
         return StateStore(parts, environment, location)
-
-    def _collect_secrets(self, snapshot: StateSnapshot) -> None:
-        for unit in snapshot.observed.values():
-            if unit.receipt and unit.receipt.secret_ranges:
-                from nyl.core.masking import located_secrets
-
-                self.workspace.stored_secrets.update(
-                    [*located_secrets(unit.receipt.outputs, unit.receipt.secret_ranges)]
-                )
 
 
 class WorkspaceOwner:

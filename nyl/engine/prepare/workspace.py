@@ -75,7 +75,7 @@ class Workspace:
         self.declared_claims: dict[str, Declarations] = {}
         """The claims of every environment's units, by commit. The runs of all environments check the same ones."""
         self.stored_secrets: set[str] = set()
-        """The GitHub secrets in the outputs of the states read so far. This job may not have their variables."""
+        """The GitHub secrets in the state documents read so far. This job may not have their variables."""
         repository.signing.is_requested = lambda: self.config.sign_commits
         self._projects: dict[str, Project] = {}
         self._partial_projects: dict[str, Project] = {}

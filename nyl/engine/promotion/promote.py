@@ -12,6 +12,7 @@ from functools import cached_property
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Problems, Severity
+from nyl.core.masking import secret_ranges
 from nyl.core.pointers import field_path
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
@@ -229,6 +230,7 @@ class _Promoter:
             )
         check_allowed_source(workspace, self._target, str(workspace.head))
         record = promotion_record(search, promotion, requester, self._source_units or {})
+        record = replace(record, secret_ranges=secret_ranges(record.plain_values, workspace.secret_values()))
         check_allowed_source(workspace, self._target, record.source_commit)
         _check_target(workspace, self._target, record, snapshot.promotions)
         reruns = _rerun_warnings(workspace, self._target, record, snapshot) if record.rollback else ()

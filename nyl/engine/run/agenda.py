@@ -38,6 +38,7 @@ from nyl.state.model.documents import (
     ObservedUnit,
     Provenance,
     Receipt,
+    SecretRanges,
     UnitIdentity,
     Work,
 )
@@ -98,9 +99,17 @@ class RunFacts(Struct, frozen=True):
     reapply: Data = {}
     """Who forced units with --reapply, and why."""
     secret_values: Callable[[], Collection[str]] = tuple
-    """Returns the GitHub secrets that receipts locate in their outputs."""
+    """Returns the GitHub secrets that stored documents locate."""
     secret_variables: Callable[[], Collection[str]] = tuple
     """Returns the names of the variables that have the value of a GitHub secret."""
+
+    def locate_secrets(self, values: Data) -> SecretRanges:
+        """Return the positions of the known GitHub secrets in values that are about to be stored."""
+        if not (values and (secrets := self.secret_values())):
+            return {}
+        from nyl.core.masking import secret_ranges
+
+        return secret_ranges(values, secrets)
 
     @classmethod
     def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
@@ -243,6 +252,11 @@ def desired_document(
     return recorded if recorded is not None and _equivalent(recorded, document) else document
 
 
+def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
+    """Locate the secrets in a document that changes anyway. Each job knows other secrets, so they cause no write."""
+    return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
+
+
 def changed_without_running(recorded: DesiredUnit | None, document: DesiredUnit) -> bool:
     """Return whether a current unit differs from its recorded document, or its snapshot was committed."""
     return recorded is not None and (
@@ -284,11 +298,9 @@ def receipt_checkpoint(
         approval=approval,
         dependency_runs=document.inputs.dependency_runs,
         secret_variables=requested_variables(document.resolved_spec, facts.secret_variables()),
+        secret_ranges=facts.locate_secrets(outputs),
+        artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
     )
-    if outputs and (secrets := facts.secret_values()):
-        from nyl.core.masking import secret_ranges
-
-        receipt = replace(receipt, secret_ranges=secret_ranges(outputs, secrets))
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
     return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)
@@ -374,7 +386,10 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 
 def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
     """Compare two documents, ignoring the commit or run from which their producers' receipts were read."""
-    same = replace(recorded, provenance=document.provenance, former_names=document.former_names) == document
+    same = (
+        replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
+        == document
+    )
     return same and _receipts(recorded.provenance) == _receipts(document.provenance)
 
 

@@ -32,6 +32,7 @@ from nyl.engine.run.agenda import (
     desired_document,
     drift_repaired,
     new_artifacts,
+    with_secret_ranges,
 )
 from nyl.engine.run.leaving import find_leaving, leaving_warning, recorded_before
 from nyl.engine.run.resolver import Resolution
@@ -245,7 +246,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             if resolution.status is DecisionStatus.CURRENT and untouched and resolution.kept_commit is None:
                 document = desired_document(self.facts, self.prepared.units[name], resolution, recorded)
                 if changed_without_running(recorded, document):
-                    self.ledger.desired[name] = document
+                    self.ledger.desired[name] = with_secret_ranges(self.facts, document)
 
     @property
     def _resolution_errors(self) -> tuple[Diagnostic, ...]:

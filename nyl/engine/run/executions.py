@@ -30,6 +30,7 @@ from nyl.engine.run.agenda import (
     condition_checkpoint,
     desired_document,
     receipt_checkpoint,
+    with_secret_ranges,
 )
 from nyl.engine.run.claims import ClaimGuard
 from nyl.engine.run.resolver import Resolver
@@ -113,7 +114,8 @@ class Executions(Struct, frozen=True):
         unit, resolution = self.units[name], self.resolver.resolutions[name]
         recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
         self._previous[name] = recorded
-        document = start_record(desired_document(self.facts, unit, resolution, recorded), recorded, observed)
+        document = with_secret_ranges(self.facts, desired_document(self.facts, unit, resolution, recorded))
+        document = start_record(document, recorded, observed)
         previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous is not None:
             document = replace(document, previous_commit=previous)

@@ -10,6 +10,8 @@ from nyl.core.clock import Instant
 
 Data = Mapping[str, Any]
 Digest = Annotated[str, "sha256"]
+SecretRanges = Mapping[str, tuple[tuple[int, int], ...]]
+"""Key -> the start and end of each GitHub secret in its value's canonical JSON, for jobs that lack the secret."""
 
 if TYPE_CHECKING:
     Claims = Mapping[str, str | None]
@@ -227,6 +229,8 @@ class DesiredUnit(Document, frozen=True):
     """Read it with `engine.rules.attempts`, which ignores a void one and also understands earlier releases."""
     twin: str | None = None
     """For a leaving script, the unit or `environment/unit` that appears to have the same resources."""
+    secret_ranges: SecretRanges = {}
+    """The secrets in `resolved_spec`."""
 
 
 class AbandonedTeardown(Document, frozen=True):
@@ -262,8 +266,10 @@ class Receipt(Document, frozen=True):
     """Set if the resources may be partly destroyed. Such a receipt never becomes current again."""
     dependency_runs: Mapping[str, str] | None = None
     """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier releases."""
-    secret_ranges: Mapping[str, tuple[tuple[int, int], ...]] = {}
-    """Output name -> the start and end of each GitHub secret in its canonical JSON, for jobs that lack the secret."""
+    secret_ranges: SecretRanges = {}
+    """The secrets in `outputs`."""
+    artifact_secret_ranges: SecretRanges = {}
+    """The secrets in the documents of `artifacts`."""
     secret_variables: tuple[str, ...] = ()
     """The names of the variables from GitHub secrets that the execution received with a value."""
 

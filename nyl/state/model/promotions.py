@@ -7,7 +7,7 @@ from msgspec import field
 
 from nyl.core.clock import Instant
 from nyl.state.model.attestations import AttestationResult
-from nyl.state.model.documents import Data, Digest, Document
+from nyl.state.model.documents import Data, Digest, Document, SecretRanges
 
 
 class PromotedState(Document, frozen=True):
@@ -103,6 +103,13 @@ class PromotionRecord(Document, frozen=True):
     """The sequence of the earlier record that a rollback repeats."""
     withdraws: bool = False
     """Whether the rollback only withdraws promotions that no reconcile applied."""
+    secret_ranges: SecretRanges = {}
+    """The secrets in `plain_values`."""
+
+    @property
+    def plain_values(self) -> Data:
+        """The values by name, without their origins."""
+        return {name: promoted.value for name, promoted in self.values.items()}
 
     @property
     def pauses(self) -> bool:

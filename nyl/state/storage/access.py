@@ -228,7 +228,6 @@ class StateAccess(Struct, frozen=True):
     is_local: bool = False
     """Whether the refs are a local copy of a remote's. Commits then get the Nyl-Local trailer."""
     fetcher: StateFetcher = field(default_factory=StateFetcher)
-    on_read: Callable[[StateSnapshot], None] | None = None
 
     def look(self) -> RefTips:
         """Fetch all of the environment's refs. In a shallow clone, the state refs may lack their history."""
@@ -352,7 +351,7 @@ class StateAccess(Struct, frozen=True):
             raise state_missing(self.refs, f"was not found {where}")
         if documents.record.moved is not None:
             raise state_moved(self.refs, documents.record.moved)
-        snapshot = StateSnapshot(
+        return StateSnapshot(
             environment=self.refs.environment,
             desired_commit=desired,
             observed_commit=observed,
@@ -364,9 +363,6 @@ class StateAccess(Struct, frozen=True):
             attestations=documents.attestations,
             promotions=documents.promotions,
         )
-        if self.on_read:
-            self.on_read(snapshot)
-        return snapshot
 
     def state_commits(self, tips: RefTips, limit: int | None = RECENT_COMMITS) -> tuple[str, str]:
         """Return the desired and observed tips. Raises NYL-STATE-MISSING and NYL-STATE-DIVERGED.

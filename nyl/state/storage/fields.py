@@ -259,7 +259,7 @@ _RULES: dict[type, _Rules] = {
     model.SourceRecord: _Rules("repository commit path"),
     model.DesiredUnit: _Rules(
         "unit lifecycle sourceCommit sourceRevision spec resolvedSpec provenance executionKey inputs readiness claims "
-        "formerNames previousCommit twin attempts",
+        "formerNames previousCommit twin attempts secretRanges",
         defaults={"executionKey": ""},
         always=("claims",),
         read=_read_desired,
@@ -267,7 +267,7 @@ _RULES: dict[type, _Rules] = {
     ),
     model.Receipt: _Rules(
         "executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
-        "approval abandonedTeardown dependencyRuns secretRanges secretVariables",
+        "approval abandonedTeardown dependencyRuns secretRanges artifactSecretRanges secretVariables",
         defaults={"versions": NODEFAULT},
         always=("dependencyRuns",),
         read=_read_receipt,

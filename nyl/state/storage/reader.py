@@ -100,11 +100,46 @@ class StateDocuments(Struct, frozen=True):
     promotions: Mapping[str, PromotionRecord] = {}
 
 
+class _SecretCollector(Struct, frozen=True):
+    """Adds the GitHub secrets that documents locate to `found`, so that a job without their variables masks them."""
+
+    found: set[str]
+    _artifact_ranges: dict[str, tuple[tuple[int, int], ...]] = {}
+    """By digest. An artifact is read on demand, after its receipt."""
+
+    def collect(self, document: object) -> None:
+        match document:
+            case DesiredUnit():
+                self._add(document.resolved_spec, document.secret_ranges)
+                self.collect(document.attempts and document.attempts.succeeded)
+            case ObservedUnit(receipt=model.Receipt() as receipt):
+                self._add(receipt.outputs, receipt.secret_ranges)
+                for name in receipt.artifact_secret_ranges.keys() & receipt.artifacts.keys():
+                    self._artifact_ranges[receipt.artifacts[name]] = receipt.artifact_secret_ranges[name]
+            case Checkpoint():
+                self.collect(document.observed)
+            case PromotionRecord():
+                self._add(document.plain_values, document.secret_ranges)
+
+    def collect_artifact(self, checksum: str, artifact: Data) -> None:
+        if ranges := self._artifact_ranges.get(checksum):
+            self._add({checksum: artifact}, {checksum: ranges})
+
+    def _add(self, values: Data, ranges: model.SecretRanges) -> None:
+        if ranges:
+            from nyl.core.masking import located_secrets
+
+            self.found.update([*located_secrets(values, ranges)])
+
+
 class DocumentReader:
     """Reads the documents of one environment. Errors: NYL-STATE-CORRUPT and NYL-STATE-VERSION, with file and commit."""
 
-    def __init__(self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths) -> None:
+    def __init__(
+        self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str]
+    ) -> None:
         self._objects = objects
+        self._secrets = _SecretCollector(secrets)
         self._blobs = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths
@@ -120,6 +155,9 @@ class DocumentReader:
             known = self._cached_state()
             if known.trees != trees:
                 known = self._read(trees, self._state_files(desired_commit, observed_commit), known)
+        for section in (known.desired, known.observed, known.promotions):
+            for document in section.documents.values():
+                self._secrets.collect(document)
         records = known.states.documents
         return StateDocuments(
             record=records[FileRole.DESIRED] if records.keys() == ROLES_OF.keys() else None,
@@ -307,7 +345,9 @@ class DocumentReader:
         return documents
 
     def _decode(self, wanted: Codec[_T], plain: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
-        return codec.decode(wanted, plain[file.blob], file.origin)
+        document = codec.decode(wanted, plain[file.blob], file.origin)
+        self._secrets.collect(document)
+        return document
 
     def _check_identity(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
         unit = value.get("unit")
@@ -325,6 +365,7 @@ class DocumentReader:
         value: Data = yamlio.load_stored(self._objects.read(blob), origin.path)
         if digest(value) != expected:
             raise corrupt(origin, "its content does not match the digest in the receipt")
+        self._secrets.collect_artifact(expected, value)
         return value
 
 

@@ -8,8 +8,10 @@ from types import MappingProxyType
 import pytest
 
 from nyl.core.cache import Cache
+from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.masking import secret_ranges
 from nyl.core.structs import replace
 from nyl.git.objects import ObjectReader
 from nyl.state.model.documents import (
@@ -157,3 +159,18 @@ def test_an_edit_manually_of_a_known_document_is_checked(world: World, warm: Run
     with pytest.raises(NylError) as caught:
         Reading(warm).store.read()
     assert caught.value.diagnostic.code is Code.STATE_CORRUPT
+
+
+def test_reading_an_artifact_collects_the_secret_that_its_receipt_locates(warm: Runner) -> None:
+    artifacts, document = {"image": {"reference": "210987654321.ecr/app"}}, observed("database")
+    assert document.receipt is not None
+    checksum, ranges = digest(artifacts["image"]), secret_ranges(artifacts, ["210987654321"])
+    receipt = replace(document.receipt, artifacts={"image": checksum}, artifact_secret_ranges=ranges)
+    session = warm.take()
+    written = {"observed": {"database": replace(document, receipt=receipt)}, "artifacts": {"database": artifacts}}
+    session.commit(replace(transition(session, "database"), **written))
+
+    secrets = set[str]()
+    store = StateStore(replace(warm.parts, secrets=secrets), warm.environment, warm.location)
+    store.artifact(store.read().observed_commit, "database", "image", checksum)
+    assert secrets == {"210987654321"}
