@@ -65,6 +65,8 @@ class CommandLine:
     """The changes that it permits, as `UNIT=DIGEST`. A workflow takes them in place of --approve and its kin."""
     is_for_review: bool = False
     """Whether it is only a place to read a plan, as the summary of a workflow run is."""
+    branch: str = ""
+    """The release branch to start its workflow from, which may differ from the current run's branch."""
 
     @property
     def line(self) -> str:

@@ -24,6 +24,7 @@ PULL_REQUEST_TARGET = "pull_request_target"
 _ATTEMPT = re.compile(r"[1-9][0-9]{0,8}")
 _GENERATED = ("nyl-approve", "nyl-operate", "nyl-promote", "nyl-reconcile")
 _INPUT = re.compile(r"\binputs\.([\w-]+)")
+_RELEASE_BRANCH = re.compile(r"github\.ref == 'refs/heads/((?:[^']|'')+)'")
 _OPTIONS = re.compile(r"^\s*options:(\s*\[[^\]]*|(?:\s+- [\w-]+.*)+)", re.MULTILINE)
 """The choices of a workflow's first `choice` input, as a flow or block sequence."""
 
@@ -79,6 +80,12 @@ class ActionsContext(Struct, frozen=True):
         """The URL of this run attempt."""
         return f"{self.server_url}/{self.repository}/actions/runs/{self.run_id}/attempts/{self.attempt}"
 
+    @property
+    def branch(self) -> str:
+        """The run's branch, or the one that its pull request or merge queue targets."""
+        base = self.pull_request.base_ref if self.pull_request else self.queue_base
+        return base or self.ref.removeprefix("refs/heads/")
+
     @classmethod
     def from_environ(cls, environ: Mapping[str, str], read_file: ReadFile = Path.read_bytes) -> "ActionsContext | None":
         """Return the context, or None outside Actions. Raises NYL-GITHUB-CONTEXT for an invalid event file."""
@@ -113,6 +120,8 @@ class GeneratedWorkflows(Struct, frozen=True):
     pages: Mapping[str, str]
     inputs: Mapping[str, frozenset[str]]
     operations: frozenset[str]
+    release_branches: Mapping[str, frozenset[str]]
+    """The branches that each workflow runs from, in addition to the default branch."""
 
 
 def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
@@ -120,15 +129,18 @@ def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> 
     folder = Path(environ.get("GITHUB_WORKSPACE") or ".", ".github", "workflows")
     pages: dict[str, str] = {}
     inputs: dict[str, frozenset[str]] = {}
+    branches: dict[str, frozenset[str]] = {}
     operations = frozenset[str]()
     for name in _GENERATED:
         with suppress(OSError):
             text = (folder / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
             pages[name] = f"{context.server_url}/{context.repository}/actions/workflows/{name}.yml"
             inputs[name] = frozenset(_INPUT.findall(text))
+            listed = frozenset(branch.replace("''", "'") for branch in _RELEASE_BRANCH.findall(text))
+            branches[name] = listed - {context.default_branch}
             if name == "nyl-operate" and (options := _OPTIONS.search(text)):
                 operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
-    return GeneratedWorkflows(pages, inputs, operations)
+    return GeneratedWorkflows(pages, inputs, operations, branches)
 
 
 def configured_api_url(environ: Mapping[str, str], server_url: str | None) -> str:

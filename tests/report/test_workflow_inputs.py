@@ -11,12 +11,14 @@ from nyl.report.markdown.workflow_hints import for_workflows
 PROMOTE = command("promote", path="release", revision="abc", allow_rejected=True, reason=REASON)
 
 
-def hint(line: CommandLine, workflow: str, inputs: str) -> str:
+def hint(line: CommandLine, workflow: str, inputs: str, branch: str = "main") -> str:
     context = MarkdownContext(
         full_report="https://example.com/run",
         workflows={workflow: f"https://example.com/{workflow}.yml"},
         operations=frozenset({"teardown"}),
         workflow_inputs={workflow: frozenset(inputs.split())},
+        branch=branch,
+        release_branches={workflow: frozenset({"release"})},
     )
     promoted = EnvironmentReport("prod", redeploy=command("promote", path="release", revision="abc"))
     report = Report(ReportKind.OPERATION, (promoted,), diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line)),))
@@ -38,11 +40,19 @@ def test_only_a_promotion_workflow_that_plans_is_named_as_the_place_to_review() 
     assert hint(review, "nyl-promote", "path revision") == "`nyl plan -e prod`"
 
 
-def test_the_action_replaces_a_workflow_that_lacks_an_input() -> None:
-    assert "`command: promote`, `path: release` and one line" in hint(PROMOTE, "nyl-promote", "path revision reason")
+def test_a_command_remains_if_its_workflow_lacks_an_input() -> None:
+    assert hint(PROMOTE, "nyl-promote", "path revision reason") == str(PROMOTE)
     teardown = command("teardown", "dev", unit="db", approve="db=<digest>")
-    assert "`--unit=db`, `--approve=db=<digest>`" in hint(teardown, "nyl-operate", "operation environment unit reason")
+    assert hint(teardown, "nyl-operate", "operation environment unit reason") == str(teardown)
 
 
-def test_the_actions_arguments_have_no_shell_quotes() -> None:
-    assert "`--source=main@{1}`" in hint(command("reconcile", "dev", source="'main@{1}'"), "nyl-reconcile", "")
+def test_a_remaining_command_omits_the_jobs_files() -> None:
+    line = command("reconcile", "dev", source="v1", plan="/tmp/report.json")
+    assert hint(line, "nyl-reconcile", "") == "`nyl reconcile -e dev --source v1`"
+
+
+def test_a_workflow_is_started_from_the_release_branch() -> None:
+    line, expected = command("reconcile", "dev"), "the `nyl-reconcile` workflow from the branch `release`"
+    assert hint(line, "nyl-reconcile", "", branch="release") == expected
+    assert hint(replace(line, branch="release"), "nyl-reconcile", "") == expected
+    assert hint(line, "nyl-reconcile", "") == "the `nyl-reconcile` workflow"

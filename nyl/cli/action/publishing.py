@@ -20,6 +20,7 @@ from nyl.cli.shared.output import (
     approve_workflow_url,
     diagnose,
     emit,
+    markdown_context,
     summary_in,
     with_workflow_fixes,
 )
@@ -45,6 +46,7 @@ from nyl.report.markdown.workflow_approvals import (
     WaitingUnit,
     approval_steps,
     digests_input,
+    from_branch,
     waiting_units,
     with_plans,
     workflow_name,
@@ -314,15 +316,16 @@ def _with_approval_steps(
     """Add the digests of the waiting units, and the plans that only the plan file contains."""
     if not any(any(waiting_units(section["units"], {})) for section in document["environments"].values()):
         return step
-    url = approve_workflow_url(process.environ)
+    url, context = approve_workflow_url(process.environ), markdown_context(process.environ)
+    origin = from_branch(context, url, context.branch)
     planned = planned_units(inputs, texts=True) if inputs.plan_file else {}
     steps, units = list[str](), list[WaitingUnit]()
     for environment, section in document["environments"].items():
         if waiting := list(waiting_units(section["units"], planned.get(environment, {}))):
-            steps.append(approval_steps(url, environment, waiting))
+            steps.append(approval_steps(url, environment, waiting, origin))
             units += waiting
             digests = digests_input(waiting)
-            text = f"Review the plans in the job summary, then run {workflow_name(url)} for {environment}"
+            text = f"Review the plans in the job summary, then run {workflow_name(url)}{origin} for {environment}"
             text += f" with the digests {digests}" if digests else "."
             write_out(f"{workflow_command('notice', text, title=Code.APPROVAL_MISSING.value)}\n")
     added = "\n" + "\n\n".join(steps)

@@ -215,14 +215,14 @@ def comment_in(environ: Mapping[str, str], report: Report) -> str:
     """Render a comment. Ignore an unreadable event file, which the operation reports if it matters."""
     from nyl.report.markdown.comment import comment_text
 
-    return comment_text(report, _context(environ))
+    return comment_text(report, markdown_context(environ))
 
 
 def summary_in(environ: Mapping[str, str], report: Report) -> str:
     """Render a job summary, which has a higher size limit than a comment."""
     from nyl.report.markdown.comment import markdown_text
 
-    return markdown_text(report, _context(environ), SUMMARY_LIMIT)
+    return markdown_text(report, markdown_context(environ), SUMMARY_LIMIT)
 
 
 def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
@@ -231,10 +231,37 @@ def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
         return report
     from nyl.report.markdown.workflow_hints import for_workflows
 
-    worded = for_workflows(report, _context(environ))
+    worded = for_workflows(report, markdown_context(environ))
     pairs = zip(report.environments, worded.environments, strict=True)
     sections = tuple(replace(section, diagnostics=other.diagnostics) for section, other in pairs)
     return replace(report, environments=sections, diagnostics=worded.diagnostics)
+
+
+def markdown_context(environ: Mapping[str, str]) -> "MarkdownContext":
+    """Return the details of the workflow run, which are empty outside GitHub Actions."""
+    from nyl.github.context import ActionsContext, generated_workflows
+    from nyl.report.markdown.budget import MarkdownContext
+
+    try:
+        run = ActionsContext.from_environ(environ)
+    except NylError:
+        run = None
+    if run is None or not run.repository:
+        return MarkdownContext()
+    request = run.pull_request
+    workflows = generated_workflows(run, environ)
+    return MarkdownContext(
+        (request.head_sha if request else None) or "",
+        (request.base_sha if request else None) or "",
+        run.run_url if run.run_id else "",
+        (request.base_ref if request else None) or "",
+        approve_workflow_url(environ),
+        workflows.pages,
+        workflows.operations,
+        workflows.inputs,
+        run.branch,
+        workflows.release_branches,
+    )
 
 
 def approve_workflow_url(environ: Mapping[str, str]) -> str:
@@ -357,30 +384,6 @@ def _inaccessible(error: OSError) -> Diagnostic:
         Code.FILE_INACCESSIBLE,
         f"{error.filename} could not be read or written: {error.strerror}.",
         "check the file's permissions and the free disk space, then run the command again",
-    )
-
-
-def _context(environ: Mapping[str, str]) -> "MarkdownContext":
-    from nyl.github.context import ActionsContext, generated_workflows
-    from nyl.report.markdown.budget import MarkdownContext
-
-    try:
-        run = ActionsContext.from_environ(environ)
-    except NylError:
-        run = None
-    if run is None or not run.repository:
-        return MarkdownContext()
-    request = run.pull_request
-    workflows = generated_workflows(run, environ)
-    return MarkdownContext(
-        (request.head_sha if request else None) or "",
-        (request.base_sha if request else None) or "",
-        run.run_url if run.run_id else "",
-        (request.base_ref if request else None) or "",
-        approve_workflow_url(environ),
-        workflows.pages,
-        workflows.operations,
-        workflows.inputs,
     )
 
 

@@ -14,7 +14,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Problems, Severity
 from nyl.core.masking import secret_ranges
 from nyl.core.pointers import field_path
-from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.sentences import REASON, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest, with_article
 from nyl.engine.model.requests import PromotionChoice, Selection, select_environments
@@ -359,7 +359,9 @@ def _rerun_warnings(
     if not scripts:
         return ()
     message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
-    fix = Sentence("run ", command("reconcile", name), " to roll back")
+    reconcile = Sentence("run ", command("reconcile", name), " to roll back")
+    # `nyl-promote` reconciles in the same run.
+    fix = Sentence(Phrase(reconcile, in_workflow="cancel the run before it deploys if a script must not run again"))
     return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
 
 

@@ -141,6 +141,10 @@ class MarkdownContext(Struct, frozen=True):
     """The operations that `nyl-operate` offers."""
     workflow_inputs: Mapping[str, frozenset[str]] = {}
     """The inputs of each generated workflow. Those of earlier releases have fewer."""
+    branch: str = ""
+    """The run's branch, or the one that its pull request targets."""
+    release_branches: Mapping[str, frozenset[str]] = {}
+    """The branches that each generated workflow runs from, in addition to the default branch."""
 
     @property
     def in_workflow(self) -> bool:

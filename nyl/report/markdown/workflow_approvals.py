@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from nyl.engine.model.results import Action, Result
 from nyl.engine.model.stops import Cause
-from nyl.report.markdown.budget import linked
+from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code, fence, html_code, plan_fence
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.variants import largest_fitting, shortened
@@ -71,9 +71,14 @@ def digests_input(units: Sequence[WaitingUnit]) -> str:
     return " ".join([f"{unit.name}={unit.digest}" for unit in units if unit.digest][:_MAX_DIGESTS])
 
 
-def approval_steps(url: str, environment: str, units: Sequence[WaitingUnit]) -> str:
-    """Return the instructions for one environment. `url` is the workflow's page."""
-    start = f"run {linked(code(workflow_name(url)), url)} for {code(environment)}"
+def from_branch(context: MarkdownContext, url: str, branch: str) -> str:
+    """Return the words that follow a workflow's name if `branch` is one of its release branches, or else ''."""
+    return f" from the branch {code(branch)}" if branch in context.release_branches.get(workflow_name(url), ()) else ""
+
+
+def approval_steps(url: str, environment: str, units: Sequence[WaitingUnit], origin: str = "") -> str:
+    """Return the instructions for one environment. `url` is the workflow's page, and `origin` its `from_branch`."""
+    start = f"run {linked(code(workflow_name(url)), url)}{origin} for {code(environment)}"
     parts = [f"### Approve the changes in {code(environment)}"]
     if digests := digests_input(units):
         parts += [f"Review the plans. To apply them, {start} and set `digests` to:", fence(digests)]

@@ -1,10 +1,9 @@
 """Refer to workflows instead of commands in the reports of a workflow run.
 
 A command such as `nyl reconcile --approve` would run with the reader's credentials and bypass the required reviewers of
-the GitHub environment.
+the GitHub environment. It remains only if no generated workflow can run it.
 """
 
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -15,9 +14,8 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code
-from nyl.report.markdown.workflow_approvals import workflow_name
+from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
 
-_DEPLOYING = ("reconcile", "teardown", "promote")
 _OPERATIONS = {
     ("hold",): "hold",
     ("resume",): "resume",
@@ -65,7 +63,8 @@ def for_workflows(report: Report, context: MarkdownContext) -> Report:
     """Format a report's commands as workflows. Outside a workflow run, the report is unchanged."""
     if not context.in_workflow:
         return report
-    hints = _Hints(context, {each.environment: each.redeploy for each in report.environments if each.redeploy})
+    redeploys = {each.environment: each.redeploy for each in report.environments if each.redeploy}
+    hints = _Hints(context, redeploys, context.branch)
     sections = tuple(map(hints.section, report.environments))
     return replace(report, environments=sections, diagnostics=tuple(map(hints.diagnostic, report.diagnostics)))
 
@@ -80,6 +79,8 @@ class _Hints:
     context: MarkdownContext
     redeploys: Mapping[str, CommandLine]
     """The promotion that deploys each environment that `nyl-reconcile` skips."""
+    branch: str
+    """The branch whose workflows deploy the environments."""
 
     def section(self, section: EnvironmentReport) -> EnvironmentReport:
         units = tuple(
@@ -100,9 +101,8 @@ class _Hints:
             return self._text(part.in_workflow)
         if not isinstance(part, CommandLine):
             return part
-        if workflow := self._generated_workflow(part):
-            return workflow
-        return _action_step(part) if part.name in _DEPLOYING else part
+        hints = replace(self, branch=part.branch) if part.branch else self
+        return hints._generated_workflow(part) or _for_terminal(part)
 
     def _generated_workflow(self, line: CommandLine) -> str | None:
         """Name the workflow that does a command's job, with its inputs."""
@@ -147,36 +147,24 @@ class _Hints:
             inputs = [f"`{option}: {value or 'true'}`" for option, value in line.options if option in _APPROVING]
             return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
         if line.digests and self._has_inputs(workflow_name(url), {"digests"}):
-            return _with_inputs(url, environment=line.environment, digests=" ".join(line.digests))
+            return self._with_inputs(url, environment=line.environment, digests=" ".join(line.digests))
         tears_down = line.has("allow-teardown") or line.has("allow-teardown-of")
-        return _with_inputs(url, environment=line.environment, teardown="true" if tears_down else "")
+        return self._with_inputs(url, environment=line.environment, teardown="true" if tears_down else "")
 
     def _dispatch(self, name: str, /, **inputs: str) -> str | None:
         """Return None if the repository lacks the workflow or one of the inputs."""
         url = self.context.workflows.get(name)
         needed = {key for key, value in inputs.items() if value}
-        return _with_inputs(url, **inputs) if url and self._has_inputs(name, needed) else None
+        return self._with_inputs(url, **inputs) if url and self._has_inputs(name, needed) else None
 
     def _has_inputs(self, name: str, needed: set[str]) -> bool:
         """Only the generated workflows are read. Any other one is assumed to have today's inputs."""
         return needed <= self.context.workflow_inputs.get(name, needed)
 
-
-def _with_inputs(url: str, /, **inputs: str) -> str:
-    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
-    return Sentence(Workflow(url), listed and f" with {listed}")
-
-
-def _action_step(line: CommandLine) -> str:
-    """Describe a step for a command that no generated workflow runs."""
-    inputs = {"command": line.name, "environment": line.environment, "path": "".join(line.values("path"))}
-    listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
-    arguments = [_argument(option, value) for option, value in line.options if option not in ("path", *_JOB_FILES)]
-    if arguments:
-        listed += f" and one line of `args` for each of {', '.join(map(code, arguments))}"
-    return f"a workflow that uses the nyl action with {listed}"
+    def _with_inputs(self, url: str, /, **inputs: str) -> str:
+        listed = ", ".join(code(f"{name}: {value}") for name, value in inputs.items() if value)
+        return Sentence(Workflow(url), from_branch(self.context, url, self.branch), listed and f" with {listed}")
 
 
-def _argument(option: str, value: str | None) -> str:
-    """No shell reads `args`, so its values have no quotes."""
-    return f"--{option}" if value is None else f"--{option}={' '.join(shlex.split(value))}"
+def _for_terminal(line: CommandLine) -> CommandLine:
+    return replace(line, options=tuple(option for option in line.options if option[0] not in _JOB_FILES))

@@ -181,10 +181,7 @@ def link(workflow: str) -> str:
         (run("force-unlock", "1", unit="a"), "`operation: force-unlock`, `environment: dev`, `unit: a`, `id: 1`"),
         (run("state forget", unit="a", claims=True), "`operation: state-forget-claims`"),
         (new_plan_fix("dev"), f"run {link('nyl-reconcile')} to plan again"),
-        (
-            run("teardown", all=True),
-            "nyl action with `command: teardown`, `environment: dev` and one line of `args` for each of `--all`",
-        ),
+        (run("teardown", all=True), "run `nyl teardown -e dev --all`"),
         (leaver("a").detail, "needs an approval"),
         (run("plan"), "run `nyl plan -e dev`"),
     ],

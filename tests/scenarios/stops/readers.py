@@ -18,10 +18,9 @@ _ALTERNATIVE = re.compile(
     r"[,;] (?:or|otherwise|if the two|if the script|restore it|to tear it down anyway|to stop managing)\b"
 )
 _COMMAND = r"`(?P<command>(?:nyl|git) [^`]+)`"
-_WORKFLOW = r"the \[`(?P<workflow>[\w-]+)`\]\([^)]+\) workflow|(?P<action>uses the nyl action)"
+_WORKFLOW = r"the \[`(?P<workflow>[\w-]+)`\]\([^)]+\) workflow"
 _INPUTS = r"(?: with (?P<inputs>(?:(?:, )?`[\w-]+: [^`]+`)+))?"
-_ARGUMENTS = r"(?: and one line of `args` for each of (?P<arguments>(?:(?:, )?`--[^`]+`)+))?"
-_STEP = re.compile(f"{_COMMAND}|(?:{_WORKFLOW}){_INPUTS}{_ARGUMENTS}")
+_STEP = re.compile(f"{_COMMAND}|{_WORKFLOW}{_INPUTS}")
 _DEPLOYING = ("reconcile", "teardown")
 
 
@@ -133,10 +132,7 @@ class WorkflowReader(Reader):
         if inputs.get("id") == "<digest>":
             inputs["id"] = self.digest(inputs["unit"])
         is_summary = step.string[: step.start()].endswith("the summary of ")
-        if step["action"]:
-            arguments = re.findall("`([^`]+)`", self.filled(step["arguments"] or ""))
-            self.use_action(**inputs, args="\n".join(arguments))
-        elif step["command"]:
+        if step["command"]:
             assert step["command"].split()[1] in ("plan", "status", "attest"), f"{step[0]} bypasses the reviewers"
             super().take(step)
         elif not is_summary or step["workflow"] != self.workflow:

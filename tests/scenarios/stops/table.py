@@ -351,7 +351,7 @@ ROWS = (
     Row(Cause.SHARED_RESOURCES, script_was_renamed, unit="job", destroys=()),
     Row(Cause.NEVER_SUCCEEDED, script_never_succeeded, unit="job", destroys=()),
     Row(Cause.IN_USE, used_by_a_tombstone, "", TEARDOWN, (PLAN_TEARDOWN,), in_workflows=False, requested=("db",)),
-    Row(Cause.IN_USE, used_after_leaving, "overridden", ALLOWING, (), alternative=1),
+    Row(Cause.IN_USE, used_after_leaving, "overridden", ALLOWING, (), alternative=1, in_workflows=False),
     Row(
         Cause.LEAVING_CONSUMER,
         lambda project: leaving_with_consumer(project, approval="manual"),
@@ -368,6 +368,7 @@ ROWS = (
         agreeing=("plan -e dev --teardown --unit archive",),
         unit="archive",
         alternative=1,
+        in_workflows=False,
         destroys=("archive",),
         requested=("archive",),
     ),
