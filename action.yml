@@ -130,7 +130,8 @@ inputs:
     default: ""
   require-stages-for:
     description: >-
-      A unit, or `*` for all. `wait` fails if its inputs have changed and an earlier stage has not deployed this commit.
+      A unit, or `*` for all. `wait` fails if it or a dependency has changed and an earlier stage has not deployed
+      this commit.
     default: ""
   path:
     description: The name of the PromotionPath for `promote`.

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from nyl.github.context import ActionsContext, generated_workflows
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import WRITE_TOKEN, serve_git_host
@@ -100,6 +101,7 @@ def test_a_merge_takes_one_run_and_one_review_and_no_approval_passes_a_failed_st
 
 def test_an_operation_carries_no_change_past_a_failed_stage(world, github):
     world.environment("staging").environment("production").unit("app").unit("dns", idempotent=True)
+    world.unit("after", dependsOn=["app"])
     values = {"ref": {"select": {"unit": "build", "output": "ref"}}}
     path = {"from": {"environment": "staging"}, "to": {"environment": "production"}, "values": values}
     world.unit("build", writes={"ref": "1"}).write("p.yaml", resource("gitops.nyl/v1", "PromotionPath", "p", path))
@@ -107,7 +109,10 @@ def test_an_operation_carries_no_change_past_a_failed_stage(world, github):
     world.forget().unit("app", script="true").commit()
     form = {"operation": "reapply", "environment": "production", "reason": "Try"}
 
-    for workflow, inputs in {"nyl-operate": form | {"unit": "app"}, "nyl-promote": {"path": "p"}}.items():
+    for workflow, inputs in (
+        ("nyl-operate", form | {"unit": "after"}),
+        ("nyl-promote", {"path": "p", "skip-plan": "true"}),
+    ):
         assert (github.dispatch(workflow, **inputs), github.gates) == (False, [])
         assert "staging has not deployed this commit" in github.log
     github.dispatch("nyl-operate", unit="dns", **form)
@@ -178,6 +183,10 @@ def test_a_release_branch_plans_and_deploys_only_its_environment(world, github):
     assert "follows release, which this clone lacks" in world.nyl("update", "github").stderr
     world.git("push", "origin", "HEAD:release")
     assert "merge these workflows into release" in world.nyl("update", "github").stderr
+    context = ActionsContext("push", "acme/shop", "", "", "", 1, "", "")
+    assert generated_workflows(context, {"GITHUB_WORKSPACE": str(world.root)}).release_branches == {
+        name: {"release"} for name in ("nyl-approve", "nyl-operate", "nyl-reconcile")
+    }
 
     def planned(into):
         assert github.propose(into), github.log

@@ -324,8 +324,9 @@ def test_a_plan_error_does_not_prevent_a_rollback(world: World, job: Jobs) -> No
     needs: dict[str, Any] = {"preview": {"outputs": preview.outputs}, "plan": {"result": "failure"}}
     assert not job("promote.promote", event, inputs=inputs, needs=needs).steps
 
-    inputs["skip-plan"], needs["plan"] = "true", {"result": "skipped"}
-    assert not job("promote.plan", event, inputs=inputs, needs=needs).steps
+    inputs["skip-plan"], needs["plan"] = "true", {"result": "success"}
+    unplanned = job("promote.plan", event, inputs=inputs, needs=needs)
+    assert (unplanned.failed, named(unplanned, "Plan").outcome) == (False, "skipped"), unplanned.text
     run = job("promote.promote", event, inputs=inputs, needs=needs)
     assert (run.failed, pipeline.promoted(world)) == (False, (3, old, "app:v1")), run.text
     assert sorted(world.ran()) == ["deploy", "locked"]

@@ -8,11 +8,12 @@ from fnmatch import fnmatchcase
 from itertools import takewhile
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import NylError, NylErrors
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest
-from nyl.engine.model.references import cycle_of, dependency_order
+from nyl.engine.model.references import UnitGraph, cycle_of, dependency_order
 from nyl.engine.model.results import Report
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.loading.discovery import Project
@@ -83,23 +84,30 @@ def earlier_environments(environment: str, stages: Sequence[Sequence[str]]) -> l
     return [name for stage in takewhile(lambda stage: environment not in stage, stages) for name in stage]
 
 
-def check_passed(environment: str, unit: str, status: Report) -> None:
+def check_passed(environment: str, unit: str, status: Report, branch: str | None) -> None:
     """Raise NYL-ACTION-INPUT if a unit has changes, and another environment in `status` has not deployed them.
 
-    `unit` may be `*`. A unit whose inputs are unchanged carries no new work.
+    `unit` may be `*`. A unit carries no new work if its inputs and its dependencies' inputs are unchanged. If the
+    environment's status is unavailable, its changes are unknown, so this raises the status's error instead.
     """
     sections = {section.environment: section for section in status.environments}
-    rows = sections.pop(environment).units
-    changed = [row.unit for row in rows if row.receipt != "current" and unit in (_OTHERS, row.unit)]
+    target = sections.pop(environment)
     behind = [name for name, section in sections.items() if section.exit is not Exit.OK]
-    if changed and behind:
+    if not behind:
+        return
+    if target.graph is None:
+        raise NylErrors(
+            NylError(each.code, each.message, each.fix, environment=environment) for each in target.diagnostics
+        )
+    needed = _with_dependencies(unit, target.graph)
+    changed = [row.unit for row in target.units if row.receipt != "current" and (unit == _OTHERS or row.unit in needed)]
+    if changed:
+        deploy = replace(command("reconcile", behind[0]), branch=branch or "")
         raise NylError(
             Code.ACTION_INPUT,
             f"This would deploy changes to {enumerated(changed)} in {environment}, although {enumerated(behind)} "
             "has not deployed this commit successfully.",
-            Sentence(
-                "run ", command("reconcile", behind[0]), " first; to bypass the earlier stages, set its input `skip`"
-            ),
+            Sentence("run ", deploy, " first; to bypass the earlier stages, set its input `skip`"),
             environment=environment,
         )
 
@@ -167,6 +175,14 @@ def production_environments(settings: GitHubSettings, labels: Mapping[str, Mappi
         if listed(name, [last, GitHubSettings().stages[-1]])
         or (_OTHERS in _words(last) and not listed(name, settings.stages))
     ]
+
+
+def _with_dependencies(unit: str, graph: UnitGraph) -> set[str]:
+    needed = {unit}
+    for node in reversed(graph.nodes):
+        if node in needed:
+            needed.update(edge.producer for edge in graph.edges if edge.consumer == node)
+    return needed
 
 
 def _words(line: str) -> list[str]:

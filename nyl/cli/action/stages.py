@@ -169,7 +169,7 @@ def check_earlier_stages(environment: str, unit: str, process: Surroundings) -> 
     stages = project_stages(workspace.config.github.stages, staged, process) if environment in staged else []
     if earlier := rules.earlier_environments(environment, stages):
         report = status(workspace, StatusRequest(Selection(names=(*earlier, environment))))
-        rules.check_passed(environment, unit, report)
+        rules.check_passed(environment, unit, report, branch)
 
 
 def _following_environments(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
@@ -189,11 +189,7 @@ def _following_environments(inputs: ActionInputs, context: ActionsContext, proce
 def _run_branch(release_branches: Collection[str], process: Surroundings) -> str | None:
     """Return the release branch that this run deploys or plans for, or None for any other branch."""
     context = ActionsContext.from_environ(process.environ) if release_branches else None
-    if context is None:
-        return None
-    base = context.pull_request.base_ref if context.pull_request else context.queue_base
-    branch = base or context.ref.removeprefix(_BRANCHES)
-    return branch if branch in release_branches else None
+    return context.branch if context and context.branch in release_branches else None
 
 
 def _branch_moved(process: Surroundings) -> bool:
