@@ -16,6 +16,7 @@ DEPLOYMENT = {"environment": "staging", "wait_for_runs": "1m", "skip_superseded"
         ("added while an empty environment is removed", True),
         ("renamed", False),
         ("declared before", False),
+        ("restored", False),
         ("half of the state is left", False),
         ("re-run", False),
         ("manual run", False),
@@ -32,12 +33,16 @@ def test_only_an_environment_that_the_push_adds_is_skipped(
     sha = world.environment("staging").commit()
     if case == "declared before":
         before, sha = sha, world.unit("other").commit()
+    if case == "restored":
+        world.remove("environments/staging.yaml").commit()
+        before, sha = world.unit("other").commit(), world.environment("staging").commit()
     if case == "half of the state is left":
         world.nyl("state", "init", "-e", "staging")
         world.git("push", "origin", ":nyl/staging/observed")
     event = workflow_dispatch(sha) if case == "manual run" else push(sha, before=before)
+    clone = world.clone("job", "--depth=1")
 
-    run = runner(event, world.clone("job"), attempt=2 if case == "re-run" else 1, is_warm=True).run_action(**DEPLOYMENT)
+    run = runner(event, clone, attempt=2 if case == "re-run" else 1, is_warm=True).run_action(**DEPLOYMENT)
 
     assert (run.outputs.get("up-to-date") == "true", "Skipped staging" in run.text) == (is_skipped, is_skipped), (
         run.text

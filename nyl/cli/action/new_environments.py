@@ -13,11 +13,16 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.next_steps import with_rename_step
+from nyl.git.history import recent_commits
 from nyl.github.context import ActionsContext
 from nyl.project.github_settings import GitHubSettings
+
+_SEARCHED_COMMITS = 100
+"""A new environment is in no commit, so without a limit its first merge would fetch the whole history."""
 
 
 def skipped_plan(name: str, process: Surroundings) -> Report | None:
@@ -39,12 +44,17 @@ def with_added_environments(workspace: Workspace, report: Report, base: str) -> 
         return report
     with suppress(NylError):  # the pull request may add the project
         existing = set(workspace.project_at(base).environments)
+    removed = [
+        each.environment for each in report.diagnostics if each.code is Code.ENVIRONMENT_UNKNOWN and each.environment
+    ]
 
     def explained(problem: Diagnostic) -> Diagnostic:
         name = problem.environment
         if problem.code is not Code.STATE_MISSING or name is None or name in existing:
             return problem
-        return replace(problem, fix=_pull_request_steps(name, workspace.worktree.config.github))
+        return with_rename_step(
+            replace(problem, fix=_pull_request_steps(name, workspace.worktree.config.github)), removed
+        )
 
     sections = (replace(each, diagnostics=tuple(map(explained, each.diagnostics))) for each in report.environments)
     return replace(report, environments=tuple(sections))
@@ -53,12 +63,14 @@ def with_added_environments(workspace: Workspace, report: Report, base: str) -> 
 def _is_added(workspace: Workspace, name: str, base: str) -> bool:
     """Return whether an environment is new since commit `base`. Raises the errors of that commit's project.
 
-    It may instead be the new name of a removed environment, unless that one's state has no units.
+    It may instead be the new name of a removed environment, unless that one's state has no units. If a recent commit
+    declares it, the push restores it, and its state may have been lost.
     """
     if not base or not SourceRemote(workspace).has_commit(base):
         return False
     before, states = workspace.project_at(base).environments, States(workspace)
-    if name in before:
+    history = recent_commits(own_remote(workspace), base, _SEARCHED_COMMITS)
+    if any(each.name == name for commit in history for each in workspace.environments_at(commit)):
         return False
     removed = [environment for each, environment in before.items() if each not in workspace.worktree.environments]
     return not any(isinstance(read, NylError) or read[1].desired for read in states.read_all(removed).values())

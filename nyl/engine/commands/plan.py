@@ -44,7 +44,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
+from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
@@ -103,9 +103,14 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
         sections = invocation.interleave({name: planning.section(name) for name in invocation.order})
     if request.fail_on_leaving:
         sections = tuple(_fail_on_leaving(section) for section in sections)
-    removed = _removed_environment_warnings(invocation.states, planning.deployed) if request.preview else ()
+    removed = tuple(_removed_environment_warnings(invocation.states, planning.deployed)) if request.preview else ()
     policies = invocation.load_policies() if request.base_branch is not None else None
-    return Report(ReportKind.PLAN, sections, tuple(removed), policy_changes=policies.changes if policies else None)
+    old_names = [warning.environment for warning in removed if warning.environment]
+    sections = tuple(
+        replace(section, diagnostics=tuple(with_rename_step(each, old_names) for each in section.diagnostics))
+        for section in sections
+    )
+    return Report(ReportKind.PLAN, sections, removed, policy_changes=policies.changes if policies else None)
 
 
 def plan_teardown(

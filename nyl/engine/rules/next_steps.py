@@ -5,11 +5,12 @@ otherwise starts with the command that shows it.
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command, map_commands
 from nyl.core.structs import replace
@@ -116,6 +117,19 @@ def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> Comma
         return None
     record = snapshot.promotions.get(path)
     return command("promote", path=path, revision=record.source_commit[:12] if record else None)
+
+
+def with_rename_step(problem: Diagnostic, removed: Sequence[str]) -> Diagnostic:
+    """Start the fix for a missing state with `state move` if `removed` environments still have units.
+
+    After `state init`, the next reconcile would run every unit again, and its results would block the move.
+    """
+    if problem.code is not Code.STATE_MISSING or problem.environment is None or not removed:
+        return problem
+    old = removed[0] if len(removed) == 1 else "<old name>"
+    move = command("state move", problem.environment, from_environment=old)
+    condition = f"if you renamed {' or '.join(removed)} to {problem.environment}"
+    return replace(problem, fix=Sentence(condition, ", run ", move, "; otherwise, ", problem.fix))
 
 
 def newer_commit_step(environment: str) -> str:

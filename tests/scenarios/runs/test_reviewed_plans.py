@@ -181,9 +181,11 @@ def test_an_unusable_plan_file_has_no_effect(world: World) -> None:
 @pytest.mark.parametrize("state", [{}, {"desiredRef": "old-state", "observedRef": "old-state"}])
 def test_a_preview_warns_about_a_removed_environment(world: World, state: dict[str, str]) -> None:
     world.environment("old", state=state).unit("app").initialise("dev", "old").reconcile("-e", "old")
-    assert not _review(world.remove("environments/old.yaml")).diagnostics
+    assert not _review(world.remove("environments/old.yaml").environment("new")).diagnostics
     (warning,) = world.plan("--preview", exits=0).diagnostics
     assert "old is no longer declared, but its state still records units: app" in warning["message"]
+    renamed = world.nyl("plan", "-e", "new", "--preview")
+    assert "fix: if you renamed old to new, run `nyl state move -e new --from-environment old`;" in renamed.stderr
 
 
 def _resources(world: World, name: str) -> dict[str, Any]:
