@@ -241,6 +241,9 @@ class ActionsRunner:
         variables = {**self._variables(contexts), **env, **files.variables()}
         variables["PATH"] = os.pathsep.join([*self._paths, self._machine["PATH"]])
         if self.is_warm and step["run"] == _ACTION_RUN:
+            # The Action's launcher, which a warm run skips, unsets these.
+            empty = {name for name in variables.get("NYL_ACTION_PASSED", "").split() if not variables.get(name)}
+            variables = {name: value for name, value in variables.items() if name not in empty}
             call = run_warm(["action", "run"], cwd=directory, environ=variables, exits=None, timeout=SECONDS)
             code, output = call.code, call.stdout + call.stderr
         else:
