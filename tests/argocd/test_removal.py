@@ -48,11 +48,13 @@ def test_each_printed_command_lets_a_removal_that_needs_confirmation_continue(wo
     argocd.until(lambda: all("deletionTimestamp" in argocd.application(name)["metadata"] for name in (db, old)), db)
     argocd.until(lambda: "confirm" in argocd.application(web)["status"]["operationState"]["message"], web)
     assert argocd.get("deployments", old, "web")
-    world.shell("\n".join([keep, confirm_deletion, confirm_pruning]))
+    world.shell("\n".join([confirm_deletion, confirm_pruning]))
     argocd.until(lambda: not (argocd.application(old) or argocd.uids(old, extra)), old, web)
 
     world.release("db", claim()).commit()
-    world.reconcile()
+    assert keep in world.reconcile().diagnostics[0]["fix"]
+    argocd.refresh(world.catalog)
+    world.shell(keep)
     argocd.wait_until_synced(world.catalog, web, db)
     assert "web:2" in str(argocd.get("deployments", web, "web")["spec"])
     assert argocd.uids(db) == before

@@ -185,18 +185,13 @@ def test_an_unchanged_application_passes_and_removals_wait_for_their_confirmatio
     watching = {"strategy": "observe", "duration": "5m"}
     world.publication(teardownWait=watching, approval={"mode": "manual", "bind": "plan"}).commit()
     world.reconcile()
-    digest, head = (
-        world.plan("--teardown", "--all").unit("kubernetes")["changeDigest"],
-        world.refs()["refs/heads/deploy"],
-    )
+    digest = world.plan("--teardown", "--all").unit("kubernetes")["changeDigest"]
     run = world.start("teardown", "-e", "dev", "--unit", "kubernetes", "--approve", f"kubernetes={digest}")
-    argocd.until(lambda: world.refs()["refs/heads/deploy"] != head)
-    argocd.refresh(world.catalog)
     argocd.until(lambda: "deletionTimestamp" in argocd.application(web)["metadata"], world.catalog)
     argocd.confirm_deletion(web)
     _, progress = run.communicate(timeout=120)
     assert run.returncode == 0, progress
-    assert f"observed: 1 Application (argocd/{web}) is gone" in world.message()
+    assert f"observed: 2 Applications (argocd/{old}, argocd/{web}) are gone" in world.message()
 
 
 def test_observe_waits_for_an_application_whose_earlier_removal_is_stuck(world, argocd):

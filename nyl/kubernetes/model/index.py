@@ -73,6 +73,8 @@ class Index:
     """Like `files`, for the directories of removed Applications with delete hooks. Anyone may delete these files."""
     last_applications: tuple[str, ...] = ()
     """If the tree no longer has Applications, those that it had last. Argo CD may still be deleting them."""
+    unconfirmed: tuple[str, ...] = ()
+    """The removed Applications whose deletion needed a confirmation, which may never have been given."""
 
     @property
     def paths(self) -> set[str]:
@@ -83,7 +85,7 @@ class Index:
 def encode(index: Index) -> bytes:
     """Encode an index deterministically, with sorted keys and a final newline."""
     publication = index.publication
-    data = {
+    data: dict[str, Any] = {
         "version": VERSION,
         "target": index.target,
         "cluster": index.cluster,
@@ -97,10 +99,8 @@ def encode(index: Index) -> bytes:
         "files": dict(index.files),
         "inputs": dict(index.inputs),
     }
-    if index.kept:
-        data["kept"] = dict(index.kept)
-    if index.last_applications:
-        data["lastApplications"] = list(index.last_applications)
+    removals = {"kept": dict(index.kept), "lastApplications": index.last_applications, "unconfirmed": index.unconfirmed}
+    data |= {name: value for name, value in removals.items() if value}
     # A local path would make the index differ between machines. `inputs` and the commit then identify the project.
     if index.project is not None and "://" in (index.project.repository or ""):
         data["project"] = {"path": index.project.path, "repository": index.project.repository}
@@ -141,6 +141,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
         project=ProjectIdentity(project.text("path"), project.optional_text("repository")) if project else None,
         kept=fields.digests("kept", _is_file) if "kept" in fields.raw else {},
         last_applications=fields.texts("lastApplications"),
+        unconfirmed=fields.texts("unconfirmed"),
     )
 
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.config import comparable_url
 from nyl.kubernetes.catalog.applications import ANNOTATION, split_options
-from nyl.kubernetes.model.layout import CATALOG_FOLDER
+from nyl.kubernetes.model.layout import CATALOG_FOLDER, encode_segment
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.model.yaml_reading import read_manifests
@@ -87,9 +87,14 @@ class TreeFiles(Struct, frozen=True, dict=True):
         return cls(published.index.files.keys() if published.index else (), published.read_many, published.place.prefix)
 
     @cached_property
+    def application_files(self) -> frozenset[str]:
+        """The files that define Applications. Finding them reads nothing."""
+        return frozenset(path for path in self.paths if path.startswith(APPLICATIONS_DIRECTORY))
+
+    @cached_property
     def applications(self) -> Mapping[str, TreeApplication]:
         """The Applications by file."""
-        manifests = self.manifests(path for path in self.paths if path.startswith(APPLICATIONS_DIRECTORY))
+        manifests = self.manifests(sorted(self.application_files))
         return {file: _application(manifest.value, file, self.prefix) for file, manifest in manifests.items()}
 
     @cached_property
@@ -116,6 +121,11 @@ class TreeFiles(Struct, frozen=True, dict=True):
     def confirming(self) -> tuple[str, ...]:
         """The Applications, except the catalog, that Argo CD deletes only after a confirmation."""
         return tuple(str(child) for child in self.children if self.needing_confirmation(child))
+
+    def users(self, namespace: str) -> list[TreeApplication]:
+        """Return the Applications, except the catalog, that have objects in a namespace."""
+        directory = f"/{encode_segment(namespace)}/"
+        return [child for child in self.children if any(directory in name for name in self.contents[child])]
 
     def owner(self, path: str) -> TreeApplication | None:
         """Return the Application that syncs a path, whether or not the file exists."""
@@ -193,14 +203,25 @@ def confirming_command(namespace: str, name: str) -> str:
     return f"kubectl -n {namespace} annotate application {name} --overwrite {approval}"
 
 
-def orphaning_command(application: TreeApplication) -> str:
-    """Return the command that deletes an Application but none of its objects.
+def orphaning_command(namespace: str, name: str) -> str:
+    """Return the command that ends an Application's deletion and keeps its objects.
 
-    It also stops automated sync, with which a catalog would restore its own finalizer before the deletion.
+    It must not also delete the Application: by then, the catalog may have restored it with its finalizer.
     """
-    patch = '{"metadata": {"finalizers": null}, "spec": {"syncPolicy": null}}'
-    kubectl, name = f"kubectl -n {application.namespace}", f"application {application.name}"
-    return f"{kubectl} patch {name} --type merge -p '{patch}' && {kubectl} delete {name} --ignore-not-found"
+    return f"kubectl -n {namespace} patch application {name} --type merge -p 'metadata: {{finalizers: null}}'"
+
+
+def catalog_deletion_command(catalog: TreeApplication) -> str:
+    """Return the command that deletes a catalog Application but none of its children.
+
+    A sync would restore the catalog's finalizer, so the command fails during one, and disables automated sync.
+    """
+    patch = (
+        "[{op: test, path: /operation, value: null}, {op: add, path: /spec/syncPolicy, value: {}}, "
+        "{op: add, path: /metadata/finalizers, value: []}]"
+    )
+    kubectl, name = f"kubectl -n {catalog.namespace}", f"application {catalog.name}"
+    return f"{kubectl} patch {name} --type json -p '{patch}' && {kubectl} delete {name}"
 
 
 def _application(value: Mapping[str, Any], file: str, prefix: str) -> TreeApplication:

@@ -28,7 +28,7 @@ from nyl.kubernetes.publication.branch import (
     push_tree_changes,
     with_trailers,
 )
-from nyl.kubernetes.publication.removals import overlap_warning, removal_warnings
+from nyl.kubernetes.publication.removals import overlap_warning, removal_warnings, restoration_warnings
 from nyl.kubernetes.publication.tree_update import TreeUpdate, foreign_tree, tree_update
 
 _RESERVED = (".git", ".github")
@@ -86,6 +86,8 @@ def update_warnings(
         path.startswith(CATALOG_FOLDER) or path.endswith(PLACEHOLDER) for path in changes.written
     ):
         warnings += removal_warnings(TreeFiles.published(published), new)
+    if published.index and (restored := set(published.index.unconfirmed) - set(update.index.unconfirmed)):
+        warnings += restoration_warnings(new, restored)
     return warnings
 
 

@@ -1,23 +1,46 @@
 """Predict what Argo CD does when objects leave a tree or an Application, and warn if that loses data or gets stuck."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.catalog.applications import ANNOTATION
 from nyl.kubernetes.catalog.overrides import violations
 from nyl.kubernetes.model.layout import PLACEHOLDER
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.publication.applications import (
-    APPLICATIONS_DIRECTORY,
     BOOTSTRAP_COMMAND,
     TreeApplication,
     TreeFiles,
+    catalog_deletion_command,
     confirming_command,
     is_deleted_with,
     orphaning_command,
 )
+
+_NAMESPACES = "/namespace/"
+"""The directory of the Namespace objects in an Application."""
+
+
+class _UsedNamespace(Struct, frozen=True):
+    """A Namespace that Argo CD may delete although the tree still has objects in it."""
+
+    error: NylError
+    is_moved: bool
+    """Whether another Application takes it over."""
+    is_automatic: bool
+    """Whether Argo CD deletes it without asking anyone."""
+
+
+def namespace_errors(old: TreeFiles, new: TreeFiles) -> Iterator[NylError]:
+    """Yield an error for each Namespace whose removal would delete objects that stay in the tree."""
+    if any(_NAMESPACES in path and path not in new.paths for path in old.paths):
+        used = (each for application in old.children for each in _used_namespaces(old, new, application))
+        yield from (each.error for each in used if each.is_automatic and not each.is_moved)
 
 
 def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
@@ -25,7 +48,7 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
 
     Argo CD reads hooks from the branch's head. Beside the hooks alone, it could prune the objects before they run.
     """
-    if all(path in new.paths for path in old.paths if path.startswith(APPLICATIONS_DIRECTORY)):
+    if old.application_files <= new.application_files:
         return set()
     removed = (application for application in old.applications.values() if application.file not in new.paths)
     hooked = (application for application in removed if application.cascades and old.delete_hooks(application))
@@ -45,13 +68,19 @@ def removal_warnings(old: TreeFiles, new: TreeFiles) -> Iterator[Diagnostic]:
         leaving = {name: path for name, path in files.items() if name not in staying}
         moved = {path: joining[name] for name, path in leaving.items() if name in joining}
         yield from _moves(old, application, successor, moved)
-        if successor is None:
+        # Confirming would delete the Namespace with the other Applications' objects, so that must not be advised.
+        if used := list(_used_namespaces(old, new, application)):
+            unreported = (each for each in used if not (each.is_moved or each.is_automatic))
+            yield from (replace(each.error.diagnostic, severity=Severity.WARNING) for each in unreported)
+        elif successor is None:
             yield from deletion_warnings(old, application)
-            yield from _hooks(old, new, application)
-            yield from _forbidden(old, new, application)
         else:
             removed = old.manifests(path for path in leaving.values() if path not in moved)
             yield from _prunings(successor, list(removed.values()), is_emptied=PLACEHOLDER in staying.keys() - files)
+        if successor is None:
+            yield from _unmanaged(new, application)
+            yield from _hooks(old, new, application)
+            yield from _forbidden(old, new, application)
 
 
 def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
@@ -61,8 +90,19 @@ def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator
             Code.REMOVAL_BLOCKED,
             f"The workloads of Application {application} keep running until you confirm the deletion of "
             f"{_listed(waiting)}.",
-            f"when Argo CD has begun to delete the Application, run `{_confirm(application)}`; to keep the objects, "
-            f"or before you restore the Application, run `{orphaning_command(application)}`",
+            f"when Argo CD has begun to delete the Application, run `{_confirm(application)}`; to keep the objects "
+            f"or restore the Release, run `{_orphan(application)}` instead",
+        )
+
+
+def restoration_warnings(new: TreeFiles, restored: Collection[str]) -> Iterator[Diagnostic]:
+    """Warn about Applications that return after a removal that needed confirmation."""
+    for application in (child for child in new.children if str(child) in restored):
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"Application {application} is restored. If Argo CD still waits for you to confirm its deletion, it does "
+            "not sync, and confirming deletes its objects and volumes.",
+            f"if it is still being deleted, run `{_orphan(application)}`",
         )
 
 
@@ -76,18 +116,59 @@ def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Di
     if not shared:
         return None
     rivals = (each for each in other.applications.values() if each.is_catalog and each.file not in new.paths)
-    steps = [*(f"delete the old catalog with `{orphaning_command(rival)}`" for rival in rivals), *_bootstrap(new)]
+    steps = [
+        *(f"delete the old catalog with `{catalog_deletion_command(rival)}`" for rival in rivals),
+        *_bootstrap(new),
+    ]
     return _warning(
         Code.APPLICATION_SHARED,
         f"The tree in {other.prefix or 'the root'} on the same branch also defines "
-        f"{counted(len(shared), 'Application')} of this tree: {enumerated(shared)}. Argo CD keeps deploying that "
-        "tree, or alternates between both if it has both catalogs.",
+        f"{counted(len(shared), 'Application')} of this tree: {enumerated(shared)}. Argo CD deploys that tree "
+        "until you replace its catalog, and alternates between both trees if it has both catalogs.",
         f"after publishing, {', then '.join([*steps, f'delete {other.prefix} from the branch'])}",
     )
 
 
+def _used_namespaces(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[_UsedNamespace]:
+    successor = new.applications.get(application.file)
+    staying = new.contents[successor] if successor else {}
+    files = old.contents[application]
+    leaving = {path: name for name, path in files.items() if f"/{name}".startswith(_NAMESPACES) and name not in staying}
+    for path, namespace in old.manifests(leaving).items():
+        users = new.users(namespace.identity.name)
+        if not users or not _is_lost(namespace, application, successor):
+            continue
+        error = NylError(
+            Code.NAMESPACE_IN_USE,
+            f"{namespace.identity} leaves Application {application}. Deleting it also deletes the objects and volumes "
+            f"that {enumerated(users)} {'has' if len(users) == 1 else 'have'} in it.",
+            "restore the Namespace and publish it with the group's `spec.namespace.policy: Retain`, or with "
+            f"`{ANNOTATION}: Prune=false,Delete=false` if a Release defines it; remove it after the next sync",
+        )
+        if successor:
+            is_automatic = "prune" in (successor.automated or ()) and successor.option(namespace, "Prune") != "confirm"
+        else:
+            is_automatic = not old.needing_confirmation(application)
+        yield _UsedNamespace(error, any(leaving[path] in names for names in new.contents.values()), is_automatic)
+
+
+def _is_lost(manifest: Manifest, application: TreeApplication, successor: TreeApplication | None) -> bool:
+    """Check whether Argo CD may delete an object that leaves an Application. Without a successor, that is deleted."""
+    return successor.option(manifest, "Prune") != "false" if successor else is_deleted_with(application, manifest)
+
+
+def _unmanaged(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    if not any(each.is_catalog for each in new.applications.values()):
+        yield _warning(
+            Code.REMOVAL_BLOCKED,
+            f"The tree has no catalog Application that would delete Application {application}.",
+            "unless a parent of your own prunes it, run "
+            f"`kubectl -n {application.namespace} delete application {application.name} --wait=false` after publishing",
+        )
+
+
 def _replaced_catalog(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
-    steps = [f"before publishing, run `{orphaning_command(catalog)}`", *_bootstrap(new)]
+    steps = [f"before publishing, run `{catalog_deletion_command(catalog)}`", *_bootstrap(new)]
     risk = "deletes every workload with it" if catalog.cascades else "stops syncing it"
     return _warning(
         Code.REMOVAL_BLOCKED,
@@ -119,7 +200,7 @@ def _hooks(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iter
             Code.REMOVAL_BLOCKED,
             f"Application {application} keeps its objects, so its delete hooks are removed with it: {_listed(hooks)}. "
             "Argo CD may wait for them forever.",
-            f"if the Application remains after publishing, run `{orphaning_command(application)}`",
+            f"if its deletion does not finish, run `{_orphan(application)}`",
         )
 
 
@@ -176,10 +257,7 @@ def _moves(
 ) -> Iterator[Diagnostic]:
     at_risk: dict[TreeApplication, list[ObjectIdentity]] = {}
     for path, manifest in old.manifests(moved).items():
-        is_lost = (
-            successor.option(manifest, "Prune") != "false" if successor else is_deleted_with(application, manifest)
-        )
-        if is_lost and not manifest.identity.is_generated:
+        if _is_lost(manifest, application, successor) and not manifest.identity.is_generated:
             at_risk.setdefault(moved[path], []).append(manifest.identity)
     for new, objects in at_risk.items():
         yield _move_warning(application, new, objects, remains=successor is not None)
@@ -209,6 +287,10 @@ def _move_warning(
 
 def _confirm(application: TreeApplication) -> str:
     return confirming_command(application.namespace, application.name)
+
+
+def _orphan(application: TreeApplication) -> str:
+    return orphaning_command(application.namespace, application.name)
 
 
 def _listed(manifests: Iterable[Manifest]) -> str:

@@ -18,8 +18,8 @@ from nyl.kubernetes.model.index import Index, IndexOwner, IndexPublication, same
 from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import DesiredFiles, ExistingFiles, RenderedTree, TreeChanges, tree_changes
-from nyl.kubernetes.publication.applications import APPLICATIONS_DIRECTORY, ReadFiles, TreeFiles
-from nyl.kubernetes.publication.removals import outliving_files
+from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
+from nyl.kubernetes.publication.removals import namespace_errors, outliving_files
 from nyl.project.unreadable import Cause, Unreadable
 
 _LOCKED = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
@@ -39,6 +39,8 @@ class TreeUpdate(Struct, frozen=True):
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
     kept: tuple[str, ...] = ()
     """Files whose objects this update removes from the cluster, but that stay until their delete hooks have run."""
+    losses: tuple[NylError, ...] = ()
+    """Errors for removals that would also delete objects that stay in the tree."""
 
     @property
     def is_empty(self) -> bool:
@@ -46,9 +48,9 @@ class TreeUpdate(Struct, frozen=True):
         return self.changes.is_empty and not self.writes_index
 
     def check(self, *, force: bool) -> None:
-        """Raise NYL-DECLARATION-UNREADABLE, NYL-TREE-UNOWNED, and NYL-TREE-EDITED unless `force` is set."""
+        """Raise the errors that prevent the update. `force` lifts only NYL-TREE-EDITED."""
         problems = Problems()
-        for error in self.unreadable:
+        for error in (*self.unreadable, *self.losses):
             problems.add(error)
         if self.changes.edits and not force:
             problems.add(_edited_error(self))
@@ -80,12 +82,17 @@ def tree_update(
     reclaimed = {path: present.digests[path] for path in kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, outliving), {**owned, **reclaimed}, present)
     kept = {path: kept[path] for path in kept.keys() - reclaimed} | {path: owned[path] for path in outliving}
-    index = replace(_index(tree, changes, owner), kept=kept, last_applications=_last_applications(found, old, new))
+    index = replace(_index(tree, changes, owner), kept=kept)
+    if found is not None:
+        index = replace(
+            index, last_applications=_last_applications(found, old, new), unconfirmed=_unconfirmed(found, old, new)
+        )
     is_same = found is not None and same_tree(found, index)
     leaving = (*changes.removed, *outliving)
     unreadable = tree.missing_sources or tuple(_unreadable_removals(tree, found, leaving) if found else ())
     result = found if found and is_same else index
-    return TreeUpdate(place, target.name, changes, result, not is_same, unreadable, tuple(sorted(outliving)))
+    losses = tuple(namespace_errors(old, new))
+    return TreeUpdate(place, target.name, changes, result, not is_same, unreadable, tuple(sorted(outliving)), losses)
 
 
 def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
@@ -100,11 +107,19 @@ def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
     )
 
 
-def _last_applications(found: Index | None, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+def _last_applications(found: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
     # A tree has at most one catalog, so most need not be parsed.
-    if found is None or sum(path.startswith(APPLICATIONS_DIRECTORY) for path in new.paths) > 1 or new.children:
+    if len(new.application_files) > 1 or new.children:
         return ()
     return tuple(map(str, old.children)) or found.last_applications
+
+
+def _unconfirmed(found: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    if old.application_files == new.application_files:
+        return found.unconfirmed
+    removed = (child for child in old.children if child.file not in new.paths)
+    names = {*found.unconfirmed, *(str(child) for child in removed if old.needing_confirmation(child))}
+    return tuple(sorted(names - set(map(str, new.children))))
 
 
 def _desired_files(tree: RenderedTree, outliving: set[str]) -> DesiredFiles:

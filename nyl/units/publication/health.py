@@ -6,7 +6,7 @@ from enum import IntEnum
 from msgspec import Struct
 
 from nyl.core.text import enumerated
-from nyl.kubernetes.publication.applications import BOOTSTRAP_COMMAND, TreeApplication
+from nyl.kubernetes.publication.applications import BOOTSTRAP_COMMAND, TreeApplication, orphaning_command
 from nyl.units.publication.live import REFRESH, LiveApplication, Obstacle, deletion_obstacles, one_line
 
 _MAX_LISTED = 3
@@ -147,9 +147,8 @@ def _restored(live: LiveApplication) -> tuple[State, Obstacle]:
     if not any(deletion_obstacles(live)):
         return State.PROGRESSING, Obstacle(problem)
     # Confirming the deletion would also delete the volumes of a Release that is declared.
-    patch = f"""patch application {live.metadata.name} --type merge -p '{{"metadata":{{"finalizers":null}}}}'"""
-    fix = f"delete only the Application and keep its objects with `kubectl -n {live.metadata.namespace} {patch}`"
-    return State.BLOCKED, Obstacle(problem, fix)
+    command = orphaning_command(live.metadata.namespace, live.metadata.name)
+    return State.BLOCKED, Obstacle(problem, f"delete only the Application and keep its objects with `{command}`")
 
 
 def _pruned_children(catalog: LiveApplication) -> list[str]:

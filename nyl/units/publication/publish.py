@@ -36,6 +36,7 @@ from nyl.units.publication.results import (
     failure_from_error,
     format_error_reason,
     former_place,
+    index_digest,
     published_tree,
     refused_owner,
     refused_project,
@@ -218,7 +219,8 @@ class _Publication:
         before = receipt.artifacts.get(TREE)
         artifact = published_tree(self._target, self._source, change.branch, update, commit, before)
         former = former_place(artifact, before)
-        if former is not None:
+        # If the previous index is here too, only the repository's URL has changed.
+        if former is not None and before and before.get("indexDigest") != index_digest(change.branch):
             message = f"The tree is now published to {update.place}. The previous tree remains in {former}."
             self._context.warn(message, "delete the previous tree from its branch when it is no longer deployed")
         return Succeeded(artifacts={TREE: artifact})

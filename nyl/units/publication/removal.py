@@ -60,6 +60,8 @@ def await_removal(
         awaited |= dict.fromkeys(status.left)
         if not status.left:
             break
+        if status.has_catalog and not shown:
+            kubectl.refresh([str(catalog)])
         for line in (f"Waiting for Argo CD to remove {describe_applications(status.left)}", *status.obstacles):
             if line not in shown:
                 shown.add(line)

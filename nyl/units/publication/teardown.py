@@ -164,7 +164,8 @@ class _Teardown:
         # The catalog may still manage Applications that left the branch earlier.
         watches_catalog = observes and _catalog(published_applications(tree.published)) is not None
         # Without children, an earlier attempt or publication may have removed them.
-        awaited = tuple(map(str, children or tree.former_children or tree.index.last_applications))
+        last = map(str, children or tree.former_children or tree.index.last_applications)
+        awaited = tuple(dict.fromkeys((*tree.index.unconfirmed, *last)))
         if not awaited and tree.former_children is not None and not watches_catalog:
             return self._finish(Over("there were no Applications to wait for"), started=True)
         # Query first: without a catalog Application, the removal leaves nothing that identifies the cluster.
@@ -173,7 +174,7 @@ class _Teardown:
         )
         if children:
             self._withdraw(tree, withdrawal_of_applications(tree.index, children))
-        wait = Wait(self._now(), awaited)
+        wait = Wait(self._now(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
         if is_seen:
             wait = replace(wait, seen_in=self._kubectl.cluster or "")
         # Record the wait before observing, so that the Applications' names cannot be lost.

@@ -73,11 +73,14 @@ class Wait(Struct, frozen=True):
     """The reason that the wait ended, if it has."""
     seen_in: str = ""
     """The kubeconfig context in which the tree's Applications were found. Their absence elsewhere proves nothing."""
+    is_unconfirmed: bool = False
+    """Whether an earlier removal may still await a confirmation in Argo CD, which no delay outlasts."""
 
     @property
     def progress(self) -> dict[str, Any]:
         """The wait as plain data."""
-        optional = {key: value for key, value in (("confirmed", self.confirmed), ("seenIn", self.seen_in)) if value}
+        fields = {"confirmed": self.confirmed, "seenIn": self.seen_in, "unconfirmed": self.is_unconfirmed}
+        optional = {key: value for key, value in fields.items() if value}
         return {"since": self.since.iso_seconds(), "applications": list(self.applications), **optional}
 
 
@@ -114,7 +117,8 @@ def recorded_wait(progress: Mapping[str, Any]) -> Wait:
     since, applications, confirmed = progress.get("since"), progress.get("applications"), progress.get("confirmed", "")
     if not isinstance(since, str) or not isinstance(confirmed, str) or not isinstance(applications, list | tuple):
         raise ValueError("`since`, `applications` or `confirmed` is missing or has the wrong type")
-    return Wait(Instant.parse(since), tuple(map(str, applications)), confirmed, str(progress.get("seenIn", "")))
+    seen_in, is_unconfirmed = str(progress.get("seenIn", "")), bool(progress.get("unconfirmed"))
+    return Wait(Instant.parse(since), tuple(map(str, applications)), confirmed, seen_in, is_unconfirmed)
 
 
 def over_by_order(wait: Wait | None, order: TeardownOrder) -> Over | None:
@@ -133,7 +137,7 @@ def over_by_policy(policy: WaitPolicy, wait: Wait, now: Instant, seen: ClusterOb
     """Return the wait's result if its policy is satisfied. `seen` is used by the `observe` strategy."""
     if wait.confirmed:
         return Over(wait.confirmed)
-    if policy.strategy is WaitStrategy.DELAY and now >= _deadline(policy, wait):
+    if policy.strategy is WaitStrategy.DELAY and not wait.is_unconfirmed and now >= _deadline(policy, wait):
         waited = format_duration(policy.duration or timedelta())
         return Over(f"the delay of {waited} since {wait.since.iso_seconds()} is over")
     if policy.strategy is not WaitStrategy.OBSERVE or seen is None or seen.left or seen.problem:
@@ -151,7 +155,9 @@ def why_it_waits(policy: WaitPolicy, wait: Wait, seen: ClusterObservation | None
     """
     since = f"since {wait.since.iso_seconds()}"
     hint = f"`{confirm}` ends the wait once they are gone"
-    if policy.strategy is WaitStrategy.DELAY:
+    if policy.strategy is WaitStrategy.DELAY and wait.is_unconfirmed:
+        hint = f"the delay does not apply, because an earlier removal may still await confirmation in Argo CD; {hint}"
+    elif policy.strategy is WaitStrategy.DELAY:
         until = _deadline(policy, wait).iso_seconds()
         return f"waits {since} until {until} for Argo CD to remove {describe_applications(wait.applications)}; {hint}"
     if policy.strategy is WaitStrategy.OBSERVE and seen is not None:

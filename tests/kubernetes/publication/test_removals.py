@@ -59,7 +59,7 @@ EMPTY = {
 }
 OTHER = release("web", "Service")
 CONFIRM = "annotate application db --overwrite argocd.argoproj.io/deletion-approved"
-ORPHAN = "delete application db"
+ORPHAN = "patch application db"
 HOOK = {
     path: text.replace("argocd.argoproj.io/sync-options", "helm.sh/hook")
     for path, text in release("db", "Pod", "pre-delete").items()
@@ -86,7 +86,14 @@ ELSEWHERE = {path: text.replace("namespace: data", "namespace: web") for path, t
         (release("db") | namespace("deletePolicy: Retain"), ELSEWHERE, None),
         (release("db") | namespace("policy: Retain"), ELSEWHERE, None),
         (release("db") | namespace("policy: Automatic"), ELSEWHERE, None),
-        (release("db") | namespace(""), namespace("create: false"), CONFIRM),
+        (release("db") | namespace(""), namespace("create: false"), "restore the Namespace"),
+        (release("db") | namespace(""), OTHER | namespace("create: false"), "restore the Namespace"),
+        (release("db") | namespace("policy: Retain"), namespace("create: false"), None),
+        (
+            release("db") | {"target.yaml": f"{TARGET}  catalogApplication: {{enabled: false}}\n"},
+            OTHER,
+            "delete application db",
+        ),
         (release("db", options="Delete=confirm"), OTHER, CONFIRM),
         (release("db", options="Delete=confirm"), release("db", "Service"), None),
         (release("db") | group("syncPolicy: {syncOptions: [Prune=confirm]}"), release("db", "Service"), CONFIRM),

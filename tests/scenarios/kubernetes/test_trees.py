@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubernetes.project import CLUSTER, REPOSITORY
+from tests.support.kubernetes.project import CLUSTER, GROUP, REPOSITORY
 from tests.support.worlds.trees import SETTINGS, WEB, TreeWorld
 
 
@@ -308,3 +308,18 @@ def test_only_an_abandoned_tree_of_the_same_argo_cd_is_reported(
     world.write("new.yaml" if keeps_target else "target.yaml", f"{target}  clusterRef: {{name: {cluster}}}\n")
     world.write("other.yaml", CLUSTER.replace("{name: prod}", "{name: other}")).commit()
     assert ("NYL-APPLICATION-SHARED" in world.report("diff-tree", "--target", "production").codes) == warns
+
+
+# Namespaces
+
+
+def test_a_namespace_that_is_still_used_leaves_the_tree_only_after_it_was_retained(world: TreeWorld) -> None:
+    def publish(namespace: str, exits: int = 0) -> set[str]:
+        spec = f"{{syncPolicy: {{automated: {{prune: true}}}}, namespace: {{{namespace}}}}}"
+        world.write("group.yaml", GROUP.replace("{}", spec)).commit()
+        return world.report("publish-tree", "--force", exits=exits).codes
+
+    publish("policy: Automatic")
+    assert publish("create: false", exits=1) == {"NYL-NAMESPACE-IN-USE"}
+    assert not publish("policy: Retain")
+    assert not publish("create: false")

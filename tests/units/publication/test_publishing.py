@@ -98,6 +98,12 @@ def test_a_target_with_another_location_leaves_its_former_tree_and_reports_it(pu
     assert publisher.world.published()
 
 
+def test_another_url_of_the_same_repository_leaves_no_former_tree(publisher: Publisher) -> None:
+    artifact = {**publisher.publish(), "repository": "https://example.com/renamed.git"}
+    publisher.publish(receipt=ReceiptFacts(artifacts={"tree": artifact}, uid=UID))
+    assert publisher.warnings == []
+
+
 # Ownership
 
 

@@ -11,7 +11,7 @@ from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planned, Removed, Uncertain, Waiting
 from tests.support.kubernetes.deploy_branches import falls_silent
 from tests.support.kubernetes.project import GROUP, RELEASE
-from tests.units.publication.teardown_bench import APPLICATIONS, CATALOG, CHILDREN, SETTINGS, TeardownBench
+from tests.units.publication.teardown_bench import APPLICATIONS, CATALOG, CHILDREN, FILES, SETTINGS, TeardownBench
 
 INDEX = "prod/_nyl/index.json"
 OWN = f"{CATALOG}/prod-catalog.yaml"
@@ -89,6 +89,18 @@ def test_a_confirmation_is_announced_and_keeps_a_delay_from_starting(bench: Tear
     assert bench.branch.head == head
     assert isinstance(bench.down(), Waiting)
     assert "annotate application web" in bench.context.warnings[-1].fix
+
+
+def test_a_delay_does_not_outlast_an_earlier_removal_that_needed_confirmation(bench: TeardownBench) -> None:
+    delay = {"strategy": "delay", "duration": "1s"}
+    bench.site.write({"group.yaml": GROUP})
+    bench.publish()
+    bench.site.remove("applications/platform/api.yaml")
+    bench.site.write({"group.yaml": FILES["group.yaml"]})
+    bench.publish()
+    bench.down(delay)
+    bench.seconds += 3600
+    assert "(argocd/api, argocd/web); the delay does not apply" in bench.down(delay).reason
 
 
 def test_phase_two_removes_the_directory_that_was_kept_for_a_delete_hook(bench: TeardownBench) -> None:
