@@ -86,13 +86,13 @@ def test_a_killed_run_is_imported(world: World) -> None:
     assert world.ran() == []
 
 
-def test_a_tree_renders_from_the_vendor_snapshot_and_is_not_republished(world: World) -> None:
+def test_a_tree_renders_from_the_vendor_snapshot_and_only_its_catalog_changes(world: World) -> None:
     helm()
-    published = world.refs()["refs/heads/deploy"]
 
-    world.nyl("publish-tree", "--target", "static")
+    details = world.report("publish-tree", "--target", "static").json["details"]
 
-    assert world.refs()["refs/heads/deploy"] == published
+    assert (details["added"], details["removed"]) == ([], [])
+    assert all(path.startswith("_nyl/catalog/") for path in details["changed"])
 
 
 def test_the_vendor_snapshot_is_complete(world: World) -> None:

@@ -201,7 +201,7 @@ def test_a_ref_that_leaves_no_room_for_the_lease_is_reported(world: World, alice
     world.edit("refs/nyl/dev", "x", "x")
     error = error_of(alice.take)
     assert error.diagnostic.code is Code.PUSH_REFUSED
-    assert error.diagnostic.fix.endswith("rename refs/nyl/dev on the remote if it is unused")
+    assert error.diagnostic.fix.startswith("rename refs/nyl/dev on the remote if it is unused")
 
 
 def test_a_branch_prefix_takes_leases_where_custom_refs_are_rejected(world: World, alice: Runner) -> None:
