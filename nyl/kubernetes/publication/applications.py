@@ -181,6 +181,15 @@ def application_source(application: Mapping[str, Any]) -> ApplicationSource:
     return ApplicationSource(comparable_url(url), revision.removeprefix("refs/heads/"), path.strip("/"))
 
 
+def automated_sync(application: Mapping[str, Any]) -> frozenset[str] | None:
+    """Return the enabled settings of an Application's automated sync, or None if it is synced manually."""
+    policy = _mapping(application, "spec", "syncPolicy")
+    settings = _mapping(policy, "automated")
+    if policy.get("automated") is None or settings.get("enabled") is False:
+        return None
+    return frozenset(name for name, is_set in settings.items() if is_set)
+
+
 def parse_applications(files: Mapping[str, bytes], prefix: str) -> list[TreeApplication]:
     """Parse Application files of the tree under `prefix`. Raises YAML errors."""
     return [
@@ -230,8 +239,7 @@ def _application(value: Mapping[str, Any], file: str, prefix: str) -> TreeApplic
         application_source(value),
         _mapping(value, "spec", "syncPolicy"),
     )
-    destination, automated = _mapping(value, "spec", "destination"), _mapping(policy, "automated")
-    is_automated = policy.get("automated") is not None and automated.get("enabled") is not False
+    destination = _mapping(value, "spec", "destination")
     return TreeApplication(
         namespace=str(metadata.get("namespace")),
         name=str(metadata.get("name")),
@@ -241,7 +249,7 @@ def _application(value: Mapping[str, Any], file: str, prefix: str) -> TreeApplic
         cascades="resources-finalizer.argocd.argoproj.io" in str(metadata.get("finalizers")),
         project=str(_mapping(value, "spec").get("project")),
         cluster=str(destination.get("server") or destination.get("name")),
-        automated=frozenset(name for name, is_set in automated.items() if is_set) if is_automated else None,
+        automated=automated_sync(value),
         options=tuple(map(str, policy.get("syncOptions") or ())),
     )
 

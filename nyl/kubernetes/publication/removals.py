@@ -223,7 +223,7 @@ def _forbidden(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> 
 
 
 def _prunings(application: TreeApplication, leaving: list[Manifest], *, is_emptied: bool) -> Iterator[Diagnostic]:
-    """Warn if an Application that remains will not prune objects by itself."""
+    """Warn if an Application that remains will not prune objects automatically."""
     pruned = [found for found in leaving if application.option(found, "Prune") != "false" and not found.is_hook]
     waiting = [found for found in pruned if application.option(found, "Prune") == "confirm"]
     automated = application.automated

@@ -134,9 +134,9 @@ def _out_of_sync(live: LiveApplication) -> tuple[State, Obstacle]:
     fix = f"sync it manually with `argocd app sync {live}{' --prune' if pruned else ''}`"
     if automation is None:
         return State.BLOCKED, Obstacle(_described(live, "is OutOfSync and has no automated sync", names).problem, fix)
-    if pruned and pruned == differing and not automation.get("prune"):
+    if pruned and pruned == differing and "prune" not in automation:
         return State.BLOCKED, Obstacle(_described(live, "does not prune automatically", names).problem, fix)
-    if pruned and len(pruned) == len(live.status.resources) and not automation.get("allowEmpty"):
+    if pruned and len(pruned) == len(live.status.resources) and "allowEmpty" not in automation:
         return State.BLOCKED, Obstacle(_described(live, "does not prune its last objects", names).problem, fix)
     return State.PROGRESSING, _described(live, "is OutOfSync", names)
 

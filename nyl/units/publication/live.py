@@ -7,7 +7,12 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.text import enumerated
-from nyl.kubernetes.publication.applications import ApplicationSource, application_source, confirming_command
+from nyl.kubernetes.publication.applications import (
+    ApplicationSource,
+    application_source,
+    automated_sync,
+    confirming_command,
+)
 
 REFRESH = "argocd.argoproj.io/refresh"
 """The annotation that makes Argo CD read the branch again. Argo CD removes it when it has done so."""
@@ -107,10 +112,9 @@ class LiveApplication(_Fields, frozen=True):
         return application_source({"spec": self.status.sync.compared_to})
 
     @property
-    def automation(self) -> Mapping[str, Any] | None:
-        """The settings of its automated sync, or None if it is synced manually."""
-        automated: Mapping[str, Any] | None = (self.spec.get("syncPolicy") or {}).get("automated")
-        return None if automated is None or automated.get("enabled") is False else automated
+    def automation(self) -> frozenset[str] | None:
+        """The enabled settings of its automated sync, or None if it is synced manually."""
+        return automated_sync({"spec": self.spec})
 
     @property
     def is_syncing(self) -> bool:

@@ -11,6 +11,7 @@ from nyl.kubernetes.catalog.applications import (
     namespace_application,
     project_name,
     unique_objects,
+    with_matching_diff,
 )
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.resources import (
@@ -298,3 +299,17 @@ def test_a_definition_of_anything_else_is_rejected_at_its_location(manifest: dic
 def test_an_unknown_project_is_rejected_at_its_group() -> None:
     with pytest.raises(NylError, match="refers to unknown AppProjectDefinition"):
         project_name(context(), group(project_ref="ops"))
+
+
+@pytest.mark.parametrize(
+    ("options", "declared", "expected"),
+    [
+        ([], "IgnoreExtraneous", "ServerSideDiff=true,IgnoreExtraneous"),
+        ([], "ServerSideDiff=false", "ServerSideDiff=false"),
+        (["ServerSideApply=false"], "IgnoreExtraneous", "IgnoreExtraneous"),
+    ],
+)
+def test_server_side_diff_follows_server_side_apply_unless_it_is_set(options, declared, expected):
+    key = "argocd.argoproj.io/compare-options"
+    found = _application(group(sync_policy={"syncOptions": options}, application_annotations={key: declared}))
+    assert with_matching_diff(found).value["metadata"]["annotations"] == {key: expected}

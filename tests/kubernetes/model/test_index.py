@@ -128,3 +128,9 @@ def test_a_tree_is_the_same_whether_state_was_carried_or_read_from_the_publicati
 )
 def test_every_other_difference_makes_another_tree(changes: dict[str, Any]) -> None:
     assert not same_tree(_INDEX, replace(_INDEX, **changes))
+
+
+def test_earlier_removals_read_back_and_are_omitted_without_any():
+    index = replace(_INDEX, kept={"shop/db/a.yaml": _A}, last_applications=("argocd/db",), unconfirmed=("argocd/a",))
+    assert decode(encode(index)) == index
+    assert json.loads(encode(index)).keys() - json.loads(encode(_INDEX)) == {"kept", "lastApplications", "unconfirmed"}

@@ -15,7 +15,9 @@ from nyl.kubernetes.model.index import decode
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.folder import OutputTree
 from nyl.kubernetes.publication.tree_update import TreeUpdate
+from tests.support.kubernetes.project import PROJECT, RELEASE
 from tests.support.kubernetes.rendered_trees import SOURCE, digest, rendered, target
+from tests.support.kubernetes.session import Site
 
 WEB = "apps/web/configmap/web/a.yaml"
 API = "apps/api/configmap/api/b.yaml"
@@ -384,3 +386,19 @@ def test_an_edit_after_a_crash_is_still_found(output: Output) -> None:
     assert dies(output, TWO, 2)
     output.put("apps/web/b", "edited")
     assert output.refused(rendered(TWO)).diagnostic.code is Code.TREE_EDITED
+
+
+def test_a_crash_does_not_lose_the_directory_that_is_kept_for_a_delete_hook(tmp_path):
+    def die(name):
+        if name == "after removals of the tree":
+            raise _Death
+
+    web = "applications/platform/web.yaml"
+    hook = "---\n{apiVersion: v1, kind: Pod, metadata: {name: backup, annotations: {helm.sh/hook: pre-delete}}}\n"
+    site, output = Site(tmp_path / "site", {**PROJECT, web: RELEASE + hook}), OutputTree(tmp_path / "out", "prod")
+    output.write(site.compile(), force=False)
+    renamed = site.write({web: RELEASE.replace("name: web, namespace: web", "name: api, namespace: api")}).compile()
+    with at_points(die), pytest.raises(_Death):
+        output.write(renamed, force=False)
+    assert "platform/web/pod/web/backup.yaml" in output.write(renamed, force=False).index.kept
+    assert (tmp_path / "out/prod/platform/web/pod/web/backup.yaml").exists()

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from nyl.units.outcomes import Removed, Waiting
+from nyl.units.publication.removal import keep_looking, look
 from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.argocd import Applications
 from tests.support.kubernetes.project import CLUSTER, TARGET
@@ -181,3 +182,11 @@ def test_observations_are_recorded_before_the_second_phase(
         ]
     )
     assert bench.down(OBSERVE) == Removed(confirmed=GONE)
+
+
+def test_the_functions_of_earlier_releases_keep_their_arguments(bench, cluster):
+    bench.context.variables = {**bench.context.variables, "KUBECONFIG": str(bench.kubeconfig)}
+    cluster.delete("api")
+    assert look(bench.context, CONTEXT, ["argocd/api", "argocd/web"]).left == ("argocd/web",)
+    gone = keep_looking(bench.context, CONTEXT, ["argocd/api"], 20)
+    assert (gone.left, gone.problem) == ((), "")
