@@ -5,7 +5,7 @@ not show that a newer commit has replaced the field.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, cached_property
 
@@ -40,7 +40,7 @@ from nyl.git.worktree.status import base_of
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState
-from nyl.state.model.snapshot import RunRef, StateSnapshot
+from nyl.state.model.snapshot import RunRef, StateSnapshot, former_names
 from nyl.state.store import StateStore
 
 _OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
@@ -227,10 +227,10 @@ def _replaced_override(
     if is_kept(record.source_commit):
         return ()
     units = [
-        unit if unit in prepared.units else f"{unit} (leaves)"
+        text
         for unit in record.ownership
         if (desired := snapshot.desired.get(unit))
-        and not _declares(prepared, desired)
+        and (text := _going_back(prepared, desired, record.ownership))
         and not is_kept(desired.source_commit)
     ]
     if not units:
@@ -247,6 +247,20 @@ def _replaced_override(
             name,
         ),
     )
+
+
+def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: Collection[str]) -> str | None:
+    """Name a recorded unit that the source commit changes or removes. A rename alone loses nothing."""
+    name = desired.unit.name
+    if name in prepared.units:
+        return None if _declares(prepared, desired) else name
+    known = {name, *former_names(desired)}
+    for new, unit in prepared.units.items():
+        if new not in recorded and not known.isdisjoint((new, *unit.rendered.former_names)):
+            has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
+            has_same_files = desired.inputs.files == prepared.inputs[new].record.files
+            return None if has_same_spec and has_same_files else f"{name} (renamed to {new})"
+    return f"{name} (leaves)"
 
 
 def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:

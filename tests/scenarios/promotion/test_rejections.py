@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.faults.crashes import open_gate, start_until, waits
 from tests.support.faults.gates import Gate, wait_until
+from tests.support.worlds import declarations
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
@@ -275,3 +276,16 @@ def test_plan_and_reconcile_list_the_units_that_lose_a_hotfix(world, environment
         (warning,) = (each for each in result.diagnostics if each["code"] == "NYL-SOURCE-OVERRIDE-ENDED")
         assert warning["message"].endswith("These units go back: docs, patch (leaves).")
     assert not world.plan("-e", environment).codes
+
+
+@pytest.mark.parametrize(("fix", "listed"), [("true", []), ("echo fixed", ["db (renamed to database)."])])
+def test_a_unit_that_was_renamed_since_a_hotfix_goes_back_only_if_it_differs(world, fix, listed):
+    world.write("units/db.yaml", declarations.command("db", ["true"])).commit()
+    world.git("switch", "-qc", "hotfix")
+    world.write("note.txt", "fixed").write("units/db.yaml", declarations.command("db", fix.split()))
+    hotfix = world.commit(branch="hotfix")
+    world.git("switch", "-q", "main")
+    world.reconcile("-e", "dev", "--source", hotfix)
+    world.write("units/db.yaml", declarations.command("database", ["true"], movedFrom="db")).commit()
+    ended = [each for each in world.plan("-e", "dev").diagnostics if each["code"] == "NYL-SOURCE-OVERRIDE-ENDED"]
+    assert [each["message"].partition("go back: ")[2] for each in ended] == listed
