@@ -214,7 +214,8 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
         elif failure:
             yield _not_started(environment, document, failure, decision, request)
         if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
-            yield from _script_warnings(document, deletions.observed_of(name))
+            is_preview = deletions.ledger.snapshot.record.preview is not None
+            yield from _script_warnings(document, deletions.observed_of(name), is_preview=is_preview)
         if deletions.overrides_declaration(name):
             yield _still_declared(environment, document)
 
@@ -319,10 +320,12 @@ def _unrequested(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tup
     )
 
 
-def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None) -> Iterator[Diagnostic]:
+def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None, *, is_preview: bool) -> Iterator[Diagnostic]:
     """Warn if a script's teardown may delete more, or less, than the script created."""
     environment, unit = document.unit.environment, document.unit.name
-    if is_unproven(document, observed) and is_permitted(document):
+    # A preview is always torn down, so its claims have already settled which resources are its own.
+    is_settled = is_preview and "claims" in document.spec
+    if is_unproven(document, observed) and is_permitted(document) and not is_settled:
         yield Diagnostic(
             Code.TEARDOWN_UNPROVEN,
             f"the teardown of unit {unit} of {environment} may delete resources that the unit did not create, because "

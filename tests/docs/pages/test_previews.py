@@ -38,6 +38,6 @@ def test_a_chart_is_previewed_and_removed_even_if_its_first_install_fails(tmp_pa
     with controllers(kube_api, kubeconfig):
         output = follow(tmp_path, *page, Step(FAILED_INSTALLS), no_previews, environ={"KUBECONFIG": str(kubeconfig)})
 
-    assert "warning" not in output.partition("pr-8")[0]
+    assert "warning" not in output
     assert [kube_api.get(f"/api/v1/namespaces/shop-pr-{number}") for number in (7, 8, 9)] == [None] * 3
     assert (tmp_path / "project/.github/workflows/nyl-preview.yml").exists()

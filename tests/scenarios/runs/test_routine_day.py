@@ -3,6 +3,8 @@
 import re
 import shlex
 
+import pytest
+
 from tests.support.manual import ROOT, run_script
 from tests.support.worlds.previews import PREVIEWED, service, template
 from tests.support.worlds.world import World
@@ -51,3 +53,12 @@ def test_opening_and_closing_a_preview_show_no_warning(world: World) -> None:
     service(template(world)).unit("migrate", labels=PREVIEWED).unit("smoke", labels=PREVIEWED).commit()
     shown(world, "preview up pr-7")
     shown(world, "preview down pr-7")
+
+
+@pytest.mark.parametrize("has_claims", [True, False])
+def test_closing_a_preview_that_never_installed_warns_only_without_claims(world: World, has_claims: bool) -> None:
+    name = "{{ environment.metadata.name }}"
+    claims = {"claims": [f"namespace/{name}"]} if has_claims else {}
+    template(world).unit("web", script="exit 1", teardown=["echo", name], labels=PREVIEWED, **claims).commit()
+    world.nyl("preview", "up", "pr-7", exits=3)
+    shown(world, "preview down pr-7", *([] if has_claims else ["NYL-TEARDOWN-UNPROVEN"]))
