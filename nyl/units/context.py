@@ -102,6 +102,8 @@ class UnitContext:
     destroyed: list[ResourceChange] = field(default_factory=list)
     """The deletions and replacements that the tool reported as complete, whatever the outcome. Not masked."""
     is_preview: bool = False
+    obeys_exclusions: bool = True
+    """False for a teardown that Terragrunt's `exclude` blocks in the deployed commit do not decide."""
     other_preview_spec: Callable[[], Mapping[str, Any] | None] = _no_spec
     """For an execution in a preview: renders the unit's spec for a preview with another name, or returns None."""
 

@@ -59,6 +59,8 @@ class Exclusion:
     """Such as "the `exclude` block at root.hcl:3"."""
     includes_dependencies: bool = False
     """Whether it also excludes the unit's direct dependencies."""
+    is_certain: bool = True
+    """False if only the unit's tool can evaluate the setting's condition. The unit is then not held."""
 
 
 @dataclass(frozen=True)

@@ -51,7 +51,7 @@ from nyl.engine.run.agenda import RunFacts, RunOutcome, step_warnings
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.leaving import leaving_warning
 from nyl.engine.run.producers import UpstreamOutcome
-from nyl.engine.run.removal_checks import check_decommission
+from nyl.engine.run.removal_checks import check_decommission, current_commits
 from nyl.engine.run.reviews import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.engine.run.teardown_reports import planned_deletions, planned_rest
@@ -413,6 +413,7 @@ def _preview(
     source = record.source_commit if record else None
     facts = RunFacts.preview(name, Source(source or ""), snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
+    lifecycle.obey_exclusions(workspace, environment, lambda: current_commits(workspace, environment, ledger))
     recorded = RecordedUnits(workspace, name, store.access.repository, revision)
     if named is None:
         intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
-from functools import cached_property
+from functools import cached_property, partial
 
 from msgspec import Struct
 
@@ -40,7 +40,7 @@ from nyl.engine.run.approvals import Approvable, bind_approvals, check_named, fi
 from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.executor import UnitExecutor
-from nyl.engine.run.removal_checks import check_decommission
+from nyl.engine.run.removal_checks import check_decommission, current_commits
 from nyl.engine.run.run import Run
 from nyl.engine.run.source_checks import imported_record
 from nyl.engine.run.teardown_reports import Deletions
@@ -245,6 +245,8 @@ class TeardownRun(Run):
         )
         owned = owned_kinds(ledger.recorded)
         self._lifecycle = lifecycle_work(self._invocation.states, facts, permissions, owned, executor)
+        commits = partial(current_commits, self._workspace, self._environment, ledger)
+        self._lifecycle.obey_exclusions(self._workspace, self._environment, commits)
         if request.everything:
             source = self._recorded.source_commit
             check_decommission(self._workspace, self._environment, ledger, self._lifecycle.kinds, source)

@@ -37,7 +37,8 @@ def missing_unit_warnings(project: Project, tree: SourceTree) -> Iterator[Diagno
             missing.difference_update(unit.directory for unit in existing_units(project, tree))
     for directory in sorted(missing):
         config = TerragruntConfig(tree, directory, lambda _, default: default)
-        if find_exclusion(config) is None:
+        exclusion = find_exclusion(config)
+        if exclusion is None or not exclusion.is_certain:
             message = f"nyl does not deploy the Terragrunt directory {directory or '.'}, because it has no unit."
             yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(config.path))
 

@@ -34,6 +34,15 @@ from nyl.units.inputs import Inputs, SourceField
 from nyl.units.source_tree import SourceTree
 
 
+class CurrentDirectory(Struct, frozen=True):
+    """A leaving unit's directory in a current commit."""
+
+    path: str
+    """The value of `source.path`."""
+    undecided: UnitCheckouts | None
+    """The checkouts in which to ask Terragrunt, if only it can evaluate the `exclude` block."""
+
+
 class RecordedUnit(Struct, frozen=True):
     """A recorded unit whose driver and files are available."""
 
@@ -42,6 +51,8 @@ class RecordedUnit(Struct, frozen=True):
     place: UnitCheckouts
     is_partly_removed: bool = False
     """Whether an earlier teardown is known to have started its destructive step."""
+    current: tuple[CurrentDirectory, ...] = ()
+    """For the teardown of a Terragrunt unit, its directory in the current commits that still have it."""
 
 
 class RecordedUnits(Struct, dict=True):

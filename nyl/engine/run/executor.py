@@ -152,8 +152,14 @@ class UnitExecutor(Struct, frozen=True):
 
         unit, resolved = recorded.unit, recorded.unit.resolved(document.unit.environment, document.resolved_spec)
         policies = None if recorded.is_partly_removed else self.policies_of(unit, document)
+        if recorded.current:
+            from nyl.engine.run.exclusions import excluded_teardown
+
+            if failed := excluded_teardown(self._silent_context, document, recorded.current):
+                return failed
 
         def act(context: UnitContext) -> TeardownOutcome:
+            context.obeys_exclusions = not (recorded.current or context.is_preview)
             call = (unit.driver, resolved, context, receipt)
             if hasattr(getattr(unit.driver, "teardown", None), "confirms"):
                 return _apply_confirmed(digest, context, resolved, lambda: tear_down(*call, order), policies)
@@ -286,6 +292,18 @@ class UnitExecutor(Struct, frozen=True):
                 address = context.readable(change.address.encode(errors="backslashreplace"))
                 self.destroyed.setdefault(unit.name, []).append(replace(change, address=address))
             return explain_withheld(outcome, spec, workspace.environ) if isinstance(outcome, Failed) else outcome
+
+    @contextmanager
+    def _silent_context(self, unit: str, spec: Mapping[str, Any], place: UnitCheckouts) -> Iterator[UnitContext]:
+        """Prepare a slot for a query that is not part of a unit's work. Raises NylError or OSError."""
+        from nyl.units.context import private_folder
+
+        admitted = admit_unit(spec, self.invocation.workspace.environ, self.secrets)
+        with self.slots.slot() as slot, private_folder() as temporary:
+            checkouts = slot.prepare(place)
+            context = self._context(unit, checkouts, temporary, admitted, lambda _: None)
+            context.roots = place.roots(checkouts)
+            yield context
 
     def _preflight(self, unit: CheckedUnit, start: Start, context: UnitContext, *, is_editable: bool) -> Failed | None:
         """Warn about withheld variables, or return the failure for those that stop the unit."""

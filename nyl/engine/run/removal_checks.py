@@ -254,9 +254,8 @@ def check_decommission(
     remote, deployed = SourceRemote(workspace), record.source_commit if record else None
     commit, is_allowed = _selected_commit(workspace, environment, ledger, override)
     commits = [commit] if commit and remote.has_commit(commit) else []
-    is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
-    if commits and is_allowed and not (override or is_pinned or environment.allow_unprotected_source):
-        commits += newer_tips(remote, environment, commits[0], ledger.snapshot.lease_commit)
+    if commits and is_allowed and not override:
+        commits += _followed_tips(remote, environment, ledger, commits[0])
     if deployed and deployed != commit and remote.has_commit(deployed):
         is_contained = is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits)
         commits += [] if is_contained else [deployed]
@@ -272,6 +271,19 @@ def check_decommission(
             policy = DeletionPolicy.RETAIN if DeletionPolicy.RETAIN in found else found.pop()
             kinds.policies[document.unit.uid] = policy
     ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
+
+
+def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
+    """Return the commits that are current for `nyl teardown`: the one that a reconcile would use, or its branch's tip.
+
+    If no reconcile may run from the checkout, the last reconciled commit also counts.
+    """
+    remote, record = SourceRemote(workspace), ledger.snapshot.environment_record
+    commit, is_allowed = _selected_commit(workspace, environment, ledger, None)
+    commits = [commit] if commit and remote.has_commit(commit) else []
+    if commits and is_allowed:
+        return _followed_tips(remote, environment, ledger, commits[0]) or commits
+    return commits + ([record.source_commit] if record and remote.has_commit(record.source_commit) else [])
 
 
 def deletion_policies(
@@ -408,6 +420,14 @@ def _retained_elsewhere(
             if any(each.policy is DeletionPolicy.RETAIN for each in declarations):
                 retained.add(unit.name)
     return retained
+
+
+def _followed_tips(remote: SourceRemote, environment: Environment, ledger: Ledger, commit: str) -> list[str]:
+    """Return the tips that are ahead of the source commit, if the environment follows a protected branch."""
+    is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
+    if is_pinned or environment.allow_unprotected_source:
+        return []
+    return list(newer_tips(remote, environment, commit, ledger.snapshot.lease_commit))
 
 
 def _selected_commit(

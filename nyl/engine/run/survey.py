@@ -141,6 +141,7 @@ def resolve_environment(
     )
     lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
     lifecycle.declared_readers = partial(declared_readers, workspace, prepared)
+    lifecycle.obey_exclusions(workspace, prepared.environment, lambda: [prepared.source.commit])
     return resolver
 
 
@@ -227,7 +228,7 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
     """Return the setting that excludes each excluded unit."""
     settings: dict[str, str] = {}
     for name, inputs in prepared.inputs.items():
-        if inputs.exclusion is None:
+        if inputs.exclusion is None or not inputs.exclusion.is_certain:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:

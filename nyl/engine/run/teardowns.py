@@ -1,6 +1,7 @@
 """A run's lifecycle work: apply the ownership set, then tear down, retain or release units, consumers first."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from functools import cache
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
@@ -9,9 +10,10 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.prepare.recorded_units import RecordedUnit
+from nyl.engine.prepare.recorded_units import CurrentDirectory, RecordedUnit
 from nyl.engine.prepare.states import States
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units import CheckedUnit, is_terraform
+from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import is_unproven, may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
@@ -69,6 +71,7 @@ from nyl.engine.run.leaving import (
     with_source_fix,
 )
 from nyl.engine.run.teardown_reports import Deletions
+from nyl.project.resources import Environment
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
@@ -115,6 +118,21 @@ class LifecycleWork(Struct):
     """Set if the environment is a preview. It also provides `read` and `run`."""
     declared_readers: Callable[[DesiredUnit], Iterable[Dependent]] = lambda _: ()
     """Returns the declared units whose Terragrunt files name a leaving unit's directory."""
+    current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
+    """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
+
+    def obey_exclusions(self, workspace: Workspace, environment: Environment, commits: Callable[[], list[str]]) -> None:
+        """Let Terragrunt's exclusions in `commits` stop teardowns. Like holds, they do not protect a preview."""
+        current = cache(commits)
+
+        def find(document: DesiredUnit) -> tuple[CurrentDirectory, ...]:
+            if environment.is_preview or not (is_terraform(document.unit) and document.resolved_spec.get("terragrunt")):
+                return ()
+            from nyl.engine.prepare.terragrunt_teardowns import current_directories
+
+            return current_directories(workspace, environment, current(), document)
+
+        self.current_directories = find
 
     def settle(self, ledger: Ledger) -> None:
         """Update each recorded unit's lifecycle to match the ownership set."""
@@ -175,6 +193,7 @@ class Teardowns(Struct):
     only: frozenset[str] | None = None
     record: TeardownRecord = field(default_factory=TeardownRecord)
     _read: dict[str, RecordedUnit | NylError] = {}
+    _current: dict[str, tuple[CurrentDirectory, ...]] = {}
     _claimed: set[str] = field(default_factory=set)
     _graph: LeavingGraph = field(default_factory=lambda: LeavingGraph({}, set()))
     _protects: Mapping[str, tuple[str, ...]] = {}
@@ -247,7 +266,9 @@ class Teardowns(Struct):
         assert run is not None
         document = self.record.documents[name]
         order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
-        subject = replace(recorded, is_partly_removed=is_partly_removed(document, observed))
+        subject = replace(
+            recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current[name]
+        )
         if not (decided.limit and decided.limit.covers_nothing):
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
@@ -382,13 +403,20 @@ class Teardowns(Struct):
         if isinstance(facts, NylError):
             return facts
         name = facts.document.unit.name
-        return decide_teardown(
+        decision = decide_teardown(
             facts,
             allow_teardown=self.work.permissions.allow_teardown or name in self.work.permissions.allow_teardown_of,
             allow_incomplete=self.work.permissions.allow_incomplete,
             approval=self.work.permissions.approved.get(name),
             needs_approvals=self.work.permissions.needs_approvals,
         )
+        may_start = decision.status in (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
+        if may_start and facts.effect is LeavingEffect.TEARDOWN and name not in self._current:
+            try:
+                self._current[name] = self.work.current_directories(facts.document)
+            except NylError as error:
+                return error
+        return decision
 
     def _note_wait(self, name: str, consumers: frozenset[str], waiting: dict[str, frozenset[str]]) -> None:
         """Record the waiting teardowns that block a unit's producers: its own, or else those of its consumers."""

@@ -108,7 +108,7 @@ class TerragruntRoot(RootModule):
         excludes = config.setting("exclude", "if") and _APPLYING.intersection(
             strings(config.setting("exclude", "actions"))
         )
-        if exclusion := find_exclusion(config):
+        if (exclusion := find_exclusion(config)) and exclusion.is_certain:
             problem = f"`terragrunt run --all` skips the unit, because of {exclusion.setting}."
             yield AdoptionProblem(problem, "check that it should be deployed", True)
         elif excludes or config.setting("skip"):

@@ -18,6 +18,7 @@ from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
 from nyl.git.worktree.scans import remove
 from nyl.units.driver import ExecutionContext, ResolvedUnit
+from nyl.units.inputs import Exclusion
 from nyl.units.outcomes import FailureCategory, NativeCommand
 from nyl.units.terraform import terragrunt_relay as relay
 from nyl.units.terraform.analysis.terragrunt_config import strings
@@ -127,14 +128,7 @@ class TerragruntSession:
         """Raise TerraformError if `run --all` would skip `apply` or `destroy`. A single run ignores `exclude`."""
         if not (self.config.blocks("exclude") or self.config.unread):
             return
-        argv = [str(self._program), "find", "--json", "--exclude"]
-        result = self._context.run(argv, variables=_FIND_SETTINGS, cwd=self._directory, capture_stdout=True)
-        try:
-            units = json.loads(result.stdout)
-        except ValueError:
-            raise _before_any_effect(f"`terragrunt find` could not evaluate `exclude`: {result.last_line}") from None
-        block = next((each.get("exclude") for each in units if each["path"] == "."), None)
-        if block and block["if"] and lists_action(block["actions"] or (), command):
+        if evaluate_exclusion(self._program, self._context, self._directory, command):
             raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
 
     @property
@@ -248,6 +242,20 @@ class TerragruntSession:
         end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
         is_repeated = any(line.startswith("Error: ") for line in lines[:end])
         return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
+
+
+def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:
+    """Ask Terragrunt whether an `exclude` block skips `apply` or `destroy` in a directory. Raises TerraformError."""
+    argv = [str(program), "find", "--json", "--exclude"]
+    result = context.run(argv, variables=_FIND_SETTINGS, cwd=directory, capture_stdout=True)
+    try:
+        units = json.loads(result.stdout)
+    except ValueError:
+        raise _before_any_effect(f"`terragrunt find` could not evaluate `exclude`: {result.last_line}") from None
+    block = next((each.get("exclude") for each in units if each["path"] == "."), None)
+    if not (block and block["if"] and lists_action(block["actions"] or (), command)):
+        return None
+    return Exclusion("an `exclude` block", bool(block.get("exclude_dependencies")))
 
 
 def _before_any_effect(message: str) -> TerraformError:

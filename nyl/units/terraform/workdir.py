@@ -374,7 +374,8 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     from nyl.units.terraform.terragrunt_session import TerragruntSession
 
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
-    if how.purpose is not Purpose.INSPECT:
+    obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
+    if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
     if not how.keeps_mocks:
         cleanup.callback(session.mocks.restore)

@@ -5,7 +5,9 @@ import subprocess
 
 from tests.support import tools
 from tests.support.servers.s3 import serve_s3
+from tests.support.worlds import previews, terragrunt
 from tests.support.worlds.declarations import resource
+from tests.support.worlds.terragrunt import declare, stack
 
 ROOT = """
 locals { env = read_terragrunt_config(find_in_parent_folders("env.hcl")).locals }
@@ -45,7 +47,7 @@ UNITS = {"live/dev/network": "", "live/dev/db": DEPENDENCY, "live/prod/network":
 
 
 def test_repository_is_adopted_and_guarded(world):
-    terragrunt, _ = tools.tool("terragrunt"), tools.tool("tofu")
+    program, _ = tools.tool("terragrunt"), tools.tool("tofu")
     with serve_s3() as s3:
         world.environ |= s3.credentials
         backend = json.dumps(s3.backend(""))
@@ -55,7 +57,7 @@ def test_repository_is_adopted_and_guarded(world):
         for directory, text in UNITS.items():
             world.write(f"{directory}/terragrunt.hcl", INCLUDE + text)
         world.commit()
-        command = [terragrunt, "run", "--all", "--non-interactive", "--", "apply"]
+        command = [program, "run", "--all", "--non-interactive", "--", "apply"]
         manual = subprocess.run(command, cwd=world.clone("manual") / "live", env=world.environ, capture_output=True)
         assert manual.returncode == 0, manual.stderr.decode()
 
@@ -127,3 +129,61 @@ def test_an_excluded_unit_is_held_and_its_consumers_still_run(world):
 
     world.write(database, INCLUDE + DEPENDENCY).commit()
     assert reconcile() == {"network": "executed", "db": "executed"}
+
+
+def deployed(world, **texts):
+    """Deploy a unit of dev for each configuration."""
+    tools.tool("terragrunt"), tools.tool("tofu")
+    world.write("root.hcl", terragrunt.local_root(world.tmp)).write("module/main.tf", terragrunt.MODULE)
+    for name, text in texts.items():
+        declare(world, f"dev/{name}", text, env={"optional": ["FROZEN"]})
+    terragrunt.environments(world, "dev").initialise("dev")
+    world.nyl("reconcile", "-e", "dev")
+
+
+def exclude(condition, action="all", setting=""):
+    return f'exclude {{\n if = {condition}\n actions = ["{action}"]\n {setting}\n}}\n'
+
+
+def values(world, name):
+    resources = json.loads((world.tmp / f"dev/{name}.tfstate").read_text())["resources"]
+    return [each["instances"][0]["attributes"]["input"]["value"] for each in resources]
+
+
+def test_a_freeze_after_the_deployment_stops_a_teardown(world):
+    deployed(world, db=stack("a"))
+
+    world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude("true"))).commit()
+    assert "NYL-UNIT-HELD" in world.report("teardown", "-e", "dev", "--all", exits=2).codes
+
+    world.write("dev/db/terragrunt.hcl", stack("a")).write(".terragrunt-excludes", "dev/db\n")
+    world.remove("units/dev/db.yaml").commit()
+    assert "the entry at .terragrunt-excludes:1" in world.report("plan", "-e", "dev", exits=2).stdout
+    assert "NYL-UNIT-HELD" in world.report("reconcile", "-e", "dev", "--allow-teardown", exits=2).codes
+
+    world.remove(".terragrunt-excludes")
+    world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude('run_cmd("echo", "y") == "y"'))).commit()
+    assert "skips `destroy`" in world.nyl("reconcile", "-e", "dev", "--allow-teardown", exits=3).stderr
+    assert values(world, "db") == [":a"]
+
+
+def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(world):
+    deployed(world, db=stack("a", blocks=exclude("true", "destroy")))
+
+    world.remove("units/dev/db.yaml").remove("dev/db/terragrunt.hcl").commit()
+    assert "skips `destroy`" in world.nyl("reconcile", "-e", "dev", "--allow-teardown", exits=3).stderr
+
+    world.write("dev/db/terragrunt.hcl", stack("a")).commit()
+    world.nyl("reconcile", "-e", "dev", "--allow-teardown")
+    assert values(world, "db") == []
+
+
+def test_an_exclusion_does_not_keep_a_preview(world):
+    tools.tool("terragrunt"), tools.tool("tofu")
+    state = f'path = "{world.tmp}/dev/${{get_env("STATE")}}.tfstate"'
+    world.write("root.hcl", terragrunt.root("local", state)).write("module/main.tf", terragrunt.MODULE)
+    declare(world, "dev/db", stack("a", blocks=exclude("true", "destroy")), env={"values": {"STATE": previews.NAME}})
+    previews.template(world, unitSelector={"matchLabels": {"environment": "dev"}}).commit()
+    previews.up(world)
+    previews.down(world)
+    assert values(world, "pr-7") == []

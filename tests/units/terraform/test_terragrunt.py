@@ -127,6 +127,10 @@ def test_mocks_are_removed_from_json_files() -> None:
     }
 
 
+def is_held(found: DiscoveredInputs) -> bool:
+    return found.exclusion is not None and found.exclusion.is_certain
+
+
 def exclude(condition: str, action: str) -> str:
     return f'exclude {{\n if = {condition}\n actions = ["{action}"]\n}}\n'
 
@@ -143,8 +147,8 @@ def exclude(condition: str, action: str) -> str:
     ],
 )
 def test_an_exclude_block_holds_a_unit_if_it_certainly_covers_apply(text: str, is_excluded: bool) -> None:
-    assert bool(discover(text).exclusion) == is_excluded
-    assert bool(discover(COMMON, {"common/app.hcl": text}).exclusion) == is_excluded
+    assert is_held(discover(text)) == is_excluded
+    assert is_held(discover(COMMON, {"common/app.hcl": text})) == is_excluded
     assert not discover(COMMON + exclude("false", "all"), {"common/app.hcl": text}).exclusion
 
 

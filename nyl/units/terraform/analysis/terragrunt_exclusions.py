@@ -15,19 +15,35 @@ _FILTER_PREFIXES = {".terragrunt-excludes": "", ".terragrunt-filters": "!"}
 """The files that list excluded units, each with the prefix of such a line."""
 _WILDCARDS = {"**": ".*", "*": "[^/]*", "?": "[^/]"}
 _TRUE = (True, "true")
+_FALSE = (None, False, "false")
+ALLOW_TEARDOWN = "to tear the unit down, change the setting that excludes it, commit, and run this command again"
 
 
-def find_exclusion(config: TerragruntConfig) -> Exclusion | None:
-    """Return why `run --all apply` skips the unit. None includes a condition that only Terragrunt can evaluate."""
-    actions = config.setting("exclude", "actions")
-    is_certain = not config.unread and config.setting("exclude", "if") in _TRUE and isinstance(actions, list)
-    if is_certain and lists_action(filter(is_known, actions), "apply"):
-        location = config.blocks("exclude")[-1][0]
-        has_dependencies = config.setting("exclude", "exclude_dependencies") in _TRUE
-        return Exclusion(f"the `exclude` block at {location}", has_dependencies)
+def find_exclusion(config: TerragruntConfig, command: str = "apply") -> Exclusion | None:
+    """Return why `run --all` skips, or may skip, the unit's `apply` or `destroy`."""
+    block = _block_exclusion(config, command)
+    if block is not None and block.is_certain:
+        return block
     for location in _matching_filters(config.reads.tree, config.directory):
         return Exclusion(f"the entry at {location}")
-    return None
+    return block
+
+
+def _block_exclusion(config: TerragruntConfig, command: str) -> Exclusion | None:
+    blocks = config.blocks("exclude")
+    if not blocks:
+        return Exclusion("an `exclude` block", is_certain=False) if config.unread else None
+    condition, actions, dependencies = (
+        config.setting("exclude", name) for name in ("if", "actions", "exclude_dependencies")
+    )
+    is_listed = isinstance(actions, list) and lists_action(filter(is_known, actions), command)
+    is_unlisted = isinstance(actions, list) and all(map(is_known, actions)) and not is_listed
+    if (condition in _FALSE or is_unlisted) and not config.unread:
+        return None
+    setting = f"the `exclude` block at {blocks[-1][0]}"
+    if is_listed and condition in _TRUE and not config.unread:
+        return Exclusion(setting, dependencies in _TRUE)
+    return Exclusion(setting, dependencies not in _FALSE, is_certain=False)
 
 
 def lists_action(actions: Iterable[str], command: str) -> bool:
