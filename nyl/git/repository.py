@@ -16,7 +16,7 @@ from msgspec import Struct
 from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.config import GitConfig, Identity, is_relative, parse_config
+from nyl.git.config import GitConfig, Identity, comparable_url, is_relative, parse_config
 from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_failed
 
 _PATH = re.compile(r"\S*/\S*")
@@ -260,6 +260,11 @@ def own_place(repository: Repository) -> str:
     if url is None:
         return str(repository.common_dir)
     return posixpath.join(repository.root or repository.git_dir, url) if is_relative(url) else url
+
+
+def is_own_url(repository: Repository, url: str) -> bool:
+    """Return whether a URL is a spelling of the project's remote."""
+    return comparable_url(url) == comparable_url(own_place(repository))
 
 
 def project_url(repository: Repository) -> str | None:

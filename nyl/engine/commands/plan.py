@@ -386,7 +386,7 @@ def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iter
 
     if commit := invocation.snapshot_commit or (proposal.commit if proposal else workspace.head):
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-        yield from missing_unit_warnings(workspace.partial_project_at(commit), tree)
+        yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree)
 
 
 def _stops_teardown(row: UnitReport) -> bool:

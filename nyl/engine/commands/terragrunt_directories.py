@@ -10,6 +10,7 @@ from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Sever
 from nyl.core.sentences import Sentence, command
 from nyl.engine.prepare.terragrunt_sources import TerragruntSources
 from nyl.engine.prepare.units import is_terraform
+from nyl.engine.prepare.workspace import Workspace
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
 from nyl.units.source_tree import SourceTree
@@ -21,11 +22,11 @@ from nyl.units.terraform.terragrunt import unit_directories
 _FIX = Sentence("run ", command("discover", write=True), ", or add the directory to .terragrunt-excludes")
 
 
-def missing_unit_warnings(project: Project, tree: SourceTree) -> Iterator[Diagnostic]:
+def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[Diagnostic]:
     """Yield NYL-UNIT-MISSING for each such directory. A disabled unit counts, because someone chose to disable it."""
     files = source_files(tree)
     missing = {posixpath.dirname(path) for path in files if posixpath.basename(path) in UNIT_FILES}
-    missing.difference_update(_enabled_directories(project, tree))
+    missing.difference_update(_enabled_directories(workspace, project, tree))
     missing = {directory for directory in missing if not _is_in_other_project(project, tree, directory)}
     # The next two steps evaluate every configuration and render every spec, which most runs can skip.
     if missing:
@@ -43,8 +44,8 @@ def missing_unit_warnings(project: Project, tree: SourceTree) -> Iterator[Diagno
             yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(config.path))
 
 
-def _enabled_directories(project: Project, tree: SourceTree) -> Iterator[str]:
-    sources = TerragruntSources(project, tree, None)
+def _enabled_directories(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[str]:
+    sources = TerragruntSources(project, tree, workspace)
     for environment in project.environments.values():
         for unit in filter(is_terraform, project.render_adding(environment, Problems()).units.values()):
             with suppress(NylError):

@@ -39,7 +39,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
         selected = select_environments(project.environments, project.groups, selection)
     folder = workspace.project_folder if at is None else workspace.folder_at(at)
     inputs = InputCheck(workspace, at)
-    check = ProjectCheck(project, folder, workspace.driver_of, lambda: inputs.tree)
+    check = ProjectCheck(project, folder, workspace.driver_of, lambda: inputs.tree, repository=workspace.repository)
     problems = {env.name: check.problems(env) for env in sorted(selected, key=lambda env: env.name)}
     for name, units in check.units.items():
         problems[name] += tuple(inputs.diagnostics(project.environments[name], units.values()))
@@ -60,7 +60,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
         *workflow_warnings(source),
         *tool_warnings(source, rendered, project),
     )
-    diagnostics += _missing_unit_warnings(project, inputs, rendered)
+    diagnostics += _missing_unit_warnings(workspace, project, inputs, rendered)
     if project.policies:
         from nyl.engine.prepare.policies import policy_problems
 
@@ -192,13 +192,13 @@ def _commit(workspace: Workspace, revision: str) -> str:
 
 
 def _missing_unit_warnings(
-    project: Project, inputs: "InputCheck", units: Iterable[RenderedUnit]
+    workspace: Workspace, project: Project, inputs: "InputCheck", units: Iterable[RenderedUnit]
 ) -> tuple[Diagnostic, ...]:
     if not any(map(is_terragrunt, units)):
         return ()
     from nyl.engine.commands.terragrunt_directories import missing_unit_warnings
 
-    return tuple(missing_unit_warnings(project, inputs.tree))
+    return tuple(missing_unit_warnings(workspace, project, inputs.tree))
 
 
 def _selector_warning(environment: Environment) -> Diagnostic:

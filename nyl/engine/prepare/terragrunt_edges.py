@@ -18,6 +18,7 @@ from nyl.engine.model.references import find_references
 from nyl.engine.prepare.terragrunt_sources import TerragruntSources
 from nyl.engine.prepare.units import is_terraform, is_terragrunt
 from nyl.engine.prepare.workspace import Workspace
+from nyl.git.repository import Repository
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
@@ -40,8 +41,9 @@ class TerragruntEdges:
         tree: SourceTree,
         driver_of: Callable[[RenderedUnit], Driver],
         workspace: Workspace | None = None,
+        repository: Repository | None = None,
     ) -> None:
-        self.sources = TerragruntSources(project, tree, workspace)
+        self.sources = TerragruntSources(project, tree, workspace, repository)
         self.problems = Problems()
         """The errors that may have hidden an edge from `add`."""
         self._project = project

@@ -10,7 +10,7 @@ from nyl.engine.prepare.sources import Source, UnitSources, repository_url
 from nyl.engine.prepare.units import call_driver_hook
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.objects import ObjectReader
-from nyl.git.repository import Repository
+from nyl.git.repository import Repository, is_own_url
 from nyl.git.trees import TreeListing
 from nyl.git.worktree.clones import UnavailableSubmodule
 from nyl.project.loading.discovery import Project
@@ -25,13 +25,17 @@ from nyl.units.terraform.inputs import SOURCE
 class TerragruntSources:
     """The files of one version of a project. Directories are named as by `qualified_directory`.
 
-    Without a workspace nothing is fetched, and dependencies in pinned sources and submodules are left out.
+    Without a workspace nothing is fetched, and dependencies in pinned sources and submodules are left out. The
+    project's `repository` then identifies its own URL.
     """
 
-    def __init__(self, project: Project, tree: SourceTree, workspace: Workspace | None) -> None:
+    def __init__(
+        self, project: Project, tree: SourceTree, workspace: Workspace | None, repository: Repository | None = None
+    ) -> None:
         self._project = project
         self._tree = tree
         self._workspace = workspace
+        self._repository = workspace.repository if workspace else repository
         self._commit = tree.commit or (workspace.head if workspace else None)
         self._trees: dict[tuple[Repository, str, frozenset[str]], SourceTree] = {}
         self.pinned: dict[str, UnitSources] = {}
@@ -41,9 +45,9 @@ class TerragruntSources:
         """Return the directory of a Terraform or OpenTofu unit. Raises NylError for an invalid source."""
         source = source_field(SOURCE, unit.spec["source"])
         url = repository_url(source, self._project.repositories, unit.location)
-        if url is not None:
-            return qualified_directory(url, rooted("", source.path))
-        path = rooted(self._project.folder, source.path)
+        path = rooted(self._project.folder if url is None else "", source.path)
+        if self._is_foreign(url):
+            return qualified_directory(url, path)
         return self._tree.resolve(path).path or path
 
     def links(self, environment: Environment, unit: RenderedUnit) -> tuple[Link, ...]:
@@ -67,7 +71,10 @@ class TerragruntSources:
         if key not in self._trees:
             self._trees[key] = content.source_tree(sources.remotes[url].objects, workspace.cache)
         found = self._read_with_submodules(workspace, content, self._trees[key], unit, content.rooted(source.path))
-        return tuple(_in_repository(url, link) for link in found)
+        return tuple(_in_repository(url, link) for link in found) if self._is_foreign(url) else found
+
+    def _is_foreign(self, url: str | None) -> bool:
+        return url is not None and not (self._repository and is_own_url(self._repository, url))
 
     def _read_with_submodules(
         self, workspace: Workspace, content: Content, tree: SourceTree, unit: RenderedUnit, path: str

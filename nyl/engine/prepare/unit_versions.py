@@ -103,7 +103,8 @@ class UnitVersions:
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
         environment = self._environment_in(project)
         assert environment is not None
-        return TerragruntEdges(project, tree, workspace.driver_of).add(environment, Rendering(units)).units
+        edges = TerragruntEdges(project, tree, workspace.driver_of, repository=workspace.repository)
+        return edges.add(environment, Rendering(units)).units
 
     def _environment_in(self, project: Project) -> Environment | None:
         return next((project.environments[name] for name in self._names if name in project.environments), None)

@@ -45,6 +45,7 @@ from nyl.units.driver import Driver
 if TYPE_CHECKING:
     from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
     from nyl.engine.prepare.workspace import Workspace
+    from nyl.git.repository import Repository
     from nyl.units.source_tree import SourceTree
 
 DriverOf = Callable[[RenderedUnit], Driver]
@@ -77,9 +78,11 @@ class ProjectCheck:
         driver_of: DriverOf,
         tree: _Tree | None = None,
         workspace: "Workspace | None" = None,
+        repository: "Repository | None" = None,
     ) -> None:
         self._tree = tree
         self._workspace = workspace
+        self._repository = repository
         self._project = project
         self._folder = folder
         self._driver_of = driver_of
@@ -190,7 +193,7 @@ class ProjectCheck:
 
         if self._tree is None:
             return None
-        return TerragruntEdges(self._project, self._tree(), self._driver_of, self._workspace)
+        return TerragruntEdges(self._project, self._tree(), self._driver_of, self._workspace, self._repository)
 
     def _others(self, name: str) -> KnownUnits | None:
         environment = self._project.declared.get(name)

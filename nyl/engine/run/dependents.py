@@ -20,6 +20,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import last_success, may_exist, producers_of
 from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.ledger import Ledger
+from nyl.git.repository import is_own_url
 from nyl.project.resources import Environment
 from nyl.project.units import DEPENDENCY_DIRECTORIES, DeletionPolicy, UnitAddress, qualified_directory
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
@@ -336,9 +337,12 @@ def _directory_of(document: DesiredUnit) -> str | None:
 def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str) -> str | None:
     """Return `_directory_of` with its symlinks resolved in a commit, as they are in a `config_path`."""
     directory = _directory_of(document)
-    if directory is None or document.inputs.sources[_SOURCE].repository is not None:
+    if directory is None:
+        return None
+    source = document.inputs.sources[_SOURCE]
+    if source.repository is not None and not is_own_url(workspace.repository, source.repository):
         return directory
-    return workspace.content(commit).source_tree(workspace.objects, workspace.cache).resolve(directory).path
+    return workspace.content(commit).source_tree(workspace.objects, workspace.cache).resolve(source.path).path
 
 
 def _used_directories(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:

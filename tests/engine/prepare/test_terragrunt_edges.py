@@ -125,6 +125,15 @@ def test_a_unit_of_another_repository_depends_on_the_directories_there(world, tm
     assert edges(world) == ([{"unit": "remote", "rerun": True}], [])
 
 
+@pytest.mark.parametrize("pinned", ["app", "net"])
+@pytest.mark.parametrize("form", ["{}", "file://{}/"])
+def test_a_url_of_the_own_repository_names_the_same_directories(world, pinned, form):
+    declare(world, "dev/app", ON_NET).commit()
+    source = {"repository": {"repoURL": form.format(world.origin)}, "revision": "main"}
+    assert edges(declare(world, f"dev/{pinned}", source={"path": f"dev/{pinned}", **source})) == ([NET], [])
+    assert not world.report("validate").diagnostics
+
+
 @pytest.mark.parametrize("path", ["vendor/app", "dev/app"])
 def test_dependencies_are_read_in_submodules(world, tmp_path, path):
     other = World(tmp_path / "other")
