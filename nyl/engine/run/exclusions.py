@@ -5,7 +5,9 @@ from contextlib import AbstractContextManager
 from typing import Any
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.prepare.checkouts import UnitCheckouts
+from nyl.core.structs import replace
+from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_units import CurrentDirectory
 from nyl.state.model.documents import DesiredUnit
 from nyl.units.driver import ExecutionContext
@@ -34,6 +36,24 @@ def excluded_teardown(
             return found
         if found is not None:
             return _failure(f"an `exclude` block skips `destroy`; {ALLOW_TEARDOWN}")
+    return None
+
+
+def excluded_dependency(open_context: OpenContext, prepared: PreparedEnvironment, unit: str) -> Failed | None:
+    """Return the failure of a unit that `run --all apply` would skip, because a consumer excludes its dependencies."""
+    for name, consumer in prepared.units.items():
+        inputs = prepared.inputs[name]
+        exclusion = inputs.exclusion
+        if exclusion is None or exclusion.is_certain or not exclusion.includes_dependencies:
+            continue
+        if unit not in consumer.needs:
+            continue
+        place = plan_checkouts(prepared.contents[name], inputs)
+        found = _evaluate(open_context, name, consumer.rendered.spec, place, "apply")
+        if isinstance(found, Failed):
+            return replace(found, message=f"its consumer {name} may exclude it, but {found.message}")
+        if found is not None and found.includes_dependencies:
+            return _failure(f"{exclusion.setting} skips the dependencies of {name}; change the block or its condition")
     return None
 
 

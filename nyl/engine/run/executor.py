@@ -90,6 +90,11 @@ class UnitExecutor(Struct, frozen=True):
         """Execute a unit whose start record has been pushed."""
         from nyl.units.execution import execute, plan
 
+        if any(inputs.exclusion for inputs in prepared.inputs.values()):
+            from nyl.engine.run.exclusions import excluded_dependency
+
+            if failed := excluded_dependency(self._silent_context, prepared, unit.name):
+                return failed
         resolved = unit.resolved(self.environment, document.resolved_spec)
         place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
         policies = self.policies_of(unit, prepared.rendered.project)

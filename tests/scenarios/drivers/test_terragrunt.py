@@ -187,3 +187,16 @@ def test_an_exclusion_does_not_keep_a_preview(world):
     previews.up(world)
     previews.down(world)
     assert values(world, "pr-7") == []
+
+
+def test_terragrunt_is_asked_whether_a_consumer_excludes_its_dependencies(world):
+    freeze = exclude('get_env("FROZEN", "no") == "yes"', setting="exclude_dependencies = true")
+    deployed(world, net=stack("a"), app=stack("b", "../net", blocks=freeze))
+
+    world.write("dev/net/terragrunt.hcl", stack("c")).commit()
+    world.environ["FROZEN"] = "yes"
+    assert "skips the dependencies of app" in world.nyl("reconcile", "-e", "dev", exits=3).stderr
+    assert values(world, "net") == [":a"]
+
+    world.environ["FROZEN"] = "no"
+    assert world.report("reconcile", "-e", "dev").verdicts("dev") == {"net": "executed", "app": "executed"}
