@@ -326,6 +326,7 @@ def test_terragrunt_units_are_adopted_without_running_their_commands(world: Worl
         "net": "",
         "app": 'dependency "net" { config_path = "../net" }',
         "old": 'exclude {\n if = true\n actions = ["all"]\n}',
+        "maybe": 'exclude {\n if = get_env("DEPLOY", "no") == "no"\n actions = ["all"]\n}',
     }
     for name, text in units.items():
         world.write(f"live/prod/{name}/terragrunt.hcl", f"include {{ path = find_in_parent_folders() }}\n{text}\n")
@@ -333,7 +334,7 @@ def test_terragrunt_units_are_adopted_without_running_their_commands(world: Worl
 
     found = discover(world)
 
-    assert {name: unit["enabled"] for name, unit in found.items()} == {"app": True, "net": True, "old": False}
+    assert {name: unit["enabled"] for name, unit in found.items()} == {"app": True, "net": True, "maybe": True}
     assert [found["app"][key] for key in ("kind", "dependsOn")] == ["Terraform", ["net"]]
     assert "  deletionPolicy: Retain\n  terragrunt: true\n" in found["app"]["yaml"]
     assert "    - STAGE\n" in found["app"]["yaml"]

@@ -14,8 +14,8 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.terragrunt_config import UNIT_FILES, TerragruntConfig
-from nyl.units.terraform.analysis.terragrunt_exclusions import find_exclusion
+from nyl.units.terraform.analysis.terragrunt_config import UNIT_FILES
+from nyl.units.terraform.analysis.terragrunt_exclusions import is_always_excluded
 from nyl.units.terraform.discovery import source_files
 from nyl.units.terraform.terragrunt import unit_directories
 
@@ -25,7 +25,8 @@ _FIX = Sentence("run ", command("discover", write=True), ", or add the directory
 def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[Diagnostic]:
     """Yield NYL-UNIT-MISSING for each such directory. A disabled unit counts, because someone chose to disable it."""
     files = source_files(tree)
-    missing = {posixpath.dirname(path) for path in files if posixpath.basename(path) in UNIT_FILES}
+    configs = {posixpath.dirname(path): path for path in files if posixpath.basename(path) in UNIT_FILES}
+    missing = set(configs)
     missing.difference_update(_enabled_directories(workspace, project, tree))
     missing = {directory for directory in missing if not _is_in_other_project(project, tree, directory)}
     # The next two steps evaluate every configuration and render every spec, which most runs can skip.
@@ -37,11 +38,9 @@ def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTr
         with suppress(NylError):  # validation reports a path outside the repository
             missing.difference_update(unit.directory for unit in existing_units(project, tree))
     for directory in sorted(missing):
-        config = TerragruntConfig(tree, directory, lambda _, default: default)
-        exclusion = find_exclusion(config)
-        if exclusion is None or not exclusion.is_certain:
+        if not is_always_excluded(tree, directory):
             message = f"nyl does not deploy the Terragrunt directory {directory or '.'}, because it has no unit."
-            yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(config.path))
+            yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(configs[directory]))
 
 
 def _enabled_directories(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[str]:

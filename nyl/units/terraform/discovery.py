@@ -39,6 +39,7 @@ from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import version_files
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, HclBlock
+from nyl.units.terraform.analysis.terragrunt_exclusions import is_always_excluded
 from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
 from nyl.units.terraform.inputs import unit_schema
@@ -77,6 +78,8 @@ class Role(StrEnum):
     TERRAGRUNT = "terragrunt"
     """A module that Terragrunt runs."""
     TERRAGRUNT_UNIT = "terragrunt-unit"
+    EXCLUDED = "excluded"
+    """A directory that Terragrunt skips. It gets no unit, so that `nyl validate` names it once the exclusion ends."""
     EMPTY = "empty"
 
 
@@ -110,7 +113,8 @@ def classify_modules(tree: SourceTree) -> dict[str, Role]:
         # A file with a syntax error may contain a backend, so its module is reported as a root.
         return Role.TERRAGRUNT if uses_terragrunt and not module.syntax_errors else Role.ROOT
 
-    roles = {module.directory: role(module) for module in modules} | dict.fromkeys(units, Role.TERRAGRUNT_UNIT)
+    roles = {module.directory: role(module) for module in modules}
+    roles |= {unit: Role.EXCLUDED if is_always_excluded(tree, unit) else Role.TERRAGRUNT_UNIT for unit in units}
     return dict(sorted(roles.items()))
 
 

@@ -17,10 +17,16 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
     """Return the directories in which Terragrunt runs, without those whose file only configures other units."""
     configs = _configs(tree, files)
     included = {path for config in configs for path in config.includes}
+    # Any `run --all` that finds the including unit also finds its sibling.
+    siblings = {
+        path for config in configs for path in config.includes if _grandparent(path) == _grandparent(config.path)
+    }
     parents = {str(each) if each.name else "" for config in configs for each in PurePosixPath(config.path).parents[1:]}
 
     def is_unit(config: TerragruntConfig) -> bool:
         if read_module(tree, config.directory).files:
+            return True
+        if config.path in siblings and config.setting("terraform", "source"):
             return True
         is_leaf = config.directory not in parents
         return config.path not in included and bool(is_leaf or config.includes or config.setting("terraform", "source"))
@@ -45,6 +51,10 @@ def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
     texts = {text for file in parsed.values() for source in _sources(file) for text in _literals(source)}
     paths = (PurePosixPath(text.partition("?")[0].strip("/")).parts for text in texts)
     return {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
+
+
+def _grandparent(path: str) -> Sequence[PurePosixPath]:
+    return PurePosixPath(path).parents[1:2]
 
 
 def _sources(file: HclBlock) -> list[Expression]:

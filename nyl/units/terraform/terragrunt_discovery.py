@@ -34,7 +34,6 @@ from nyl.units.terraform.terragrunt_checks import (
 TERRAGRUNT_STATE = "Terragrunt unit "
 _PROVIDER = re.compile(r'\b(?:provider|backend)\s+"([\w-]+)"')
 _FUNCTION_SERVICES = {"get_aws_": "aws", "sops_": "sops"}
-_APPLYING = {"all", "all_except_output", "apply", "plan"}
 
 
 class TerragruntRoot(RootModule):
@@ -105,14 +104,11 @@ class TerragruntRoot(RootModule):
             posixpath.join(config.directory, "terragrunt.values.hcl")
         ):
             yield AdoptionProblem("The unit needs `values` from a Terragrunt stack file.", "delete the unit", True)
-        excludes = config.setting("exclude", "if") and _APPLYING.intersection(
-            strings(config.setting("exclude", "actions"))
-        )
-        if (exclusion := find_exclusion(config)) and exclusion.is_certain:
-            problem = f"`terragrunt run --all` skips the unit, because of {exclusion.setting}."
-            yield AdoptionProblem(problem, "check that it should be deployed", True)
-        elif excludes or config.setting("skip"):
-            problem = "An `exclude` block or `skip` may leave the unit out of `terragrunt run --all`."
+        if config.blocks("exclude") and find_exclusion(config):
+            problem = "The unit fails whenever the condition of its `exclude` block is true."
+            yield AdoptionProblem(problem, "check that it should be deployed")
+        if config.setting("skip"):
+            problem = "`skip` may leave the unit out of `terragrunt run --all`."
             yield AdoptionProblem(problem, "check that it should be deployed", True)
         for problem, fix in config_problems(config, self._program):
             yield AdoptionProblem(f"The unit cannot run, because {problem}.", fix, True)

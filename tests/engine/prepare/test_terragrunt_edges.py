@@ -166,3 +166,17 @@ def test_validate_names_the_directories_that_terragrunt_would_deploy_without_a_u
 
     assert warning["code"] == "NYL-UNIT-MISSING"
     assert "dev/cache" in warning["message"]
+
+
+def test_validate_names_an_included_sibling_and_a_directory_that_a_variable_may_exclude(world):
+    world.write("dev/maybe/terragrunt.hcl", 'exclude {\nif = get_env("DEPLOY", "no") == "no"\nactions = ["all"]\n}')
+    for directory in ("dev/base", "templates/base"):
+        world.write(f"{directory}/terragrunt.hcl", 'terraform { source = "tfr:///a/b/c?version=1.0.0" }')
+    declare(world, "dev/clone", 'include { path = "../base/terragrunt.hcl" }')
+    declare(world, "dev/copy", 'include { path = "../../templates/base/terragrunt.hcl" }')
+
+    messages = [each["message"] for each in world.report("validate").diagnostics if each["code"] == "NYL-UNIT-MISSING"]
+
+    assert len(messages) == 2
+    assert "dev/base" in messages[0]
+    assert "dev/maybe" in messages[1]

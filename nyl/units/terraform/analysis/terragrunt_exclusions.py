@@ -9,7 +9,7 @@ from nyl.core.diagnostics import Location
 from nyl.units.inputs import Exclusion
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.terragrunt_config import TerragruntConfig
-from nyl.units.terraform.analysis.values import is_known
+from nyl.units.terraform.analysis.values import ANY, is_known
 
 _FILTER_PREFIXES = {".terragrunt-excludes": "", ".terragrunt-filters": "!"}
 """The files that list excluded units, each with the prefix of such a line."""
@@ -27,6 +27,13 @@ def find_exclusion(config: TerragruntConfig, command: str = "apply") -> Exclusio
     for location in _matching_filters(config.reads.tree, config.directory):
         return Exclusion(f"the entry at {location}")
     return block
+
+
+def is_always_excluded(tree: SourceTree, directory: str) -> bool:
+    """Return whether `run --all apply` skips a directory whatever `get_env` returns. Features have their defaults."""
+    config = TerragruntConfig(tree, directory, lambda name, default: default if name == "TG_FEATURE" else ANY)
+    exclusion = find_exclusion(config)
+    return exclusion is not None and exclusion.is_certain
 
 
 def _block_exclusion(config: TerragruntConfig, command: str) -> Exclusion | None:
