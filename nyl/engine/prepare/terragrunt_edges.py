@@ -29,6 +29,7 @@ from nyl.units.terraform.analysis.terragrunt_dependencies import Link
 
 _Node = TypeVar("_Node")
 _WRITE_ENTRY = "add the unit that manages it to `spec.dependsOn`"
+_REMOVE_ENTRY = "if that order is wrong, remove the entry of `spec.dependsOn` or the reference that causes it"
 _ADOPT = Sentence("if nyl should manage that directory, restore or enable its unit, or run ", command("discover"))
 
 
@@ -99,33 +100,33 @@ class TerragruntEdges:
             if problem is None:
                 producers += candidates
             else:
-                warnings.append(_warning(environment, unit.name, link, problem, _WRITE_ENTRY if candidates else _ADOPT))
+                warnings.append(_warning(environment, unit.name, link, *problem))
             if problem is not None or candidates[0].environment is not None:
                 directories.add(link.directory)
         if unknown := [link for link in links if link.directory is None]:
             others = [address for address in written if address not in producers]
             producers += others
-            problem = "nyl cannot determine its directory"
-            warnings += [
-                _warning(environment, unit.name, each, problem, _WRITE_ENTRY) for each in unknown if not others
-            ]
+            cause = "nyl cannot determine its directory"
+            warnings += [_warning(environment, unit.name, each, cause, _WRITE_ENTRY) for each in unknown if not others]
         return _with_producers(unit, written, producers, directories)
 
-    def _problem(self, environment: str, unit: str, directory: str, candidates: Sequence[UnitAddress]) -> str | None:
-        """Return why a directory gets no edge, or None if it gets one to its only candidate."""
+    def _problem(
+        self, environment: str, unit: str, directory: str, candidates: Sequence[UnitAddress]
+    ) -> tuple[str, str] | None:
+        """Return why a directory gets no edge and the fix, or None if it gets one to its only candidate."""
         if not candidates:
             self._report_invalid_units()
-            return f"no enabled unit has the `source.path` {directory or '.'}"
+            return f"no enabled unit has the `source.path` {directory or '.'}", _ADOPT
         if len(candidates) > 1:
-            return f"{directory or '.'} belongs to {enumerated([str(address) for address in candidates])}"
+            return f"{directory or '.'} belongs to {enumerated([str(address) for address in candidates])}", _WRITE_ENTRY
         [producer] = candidates
         if producer.environment is None:
             # A written order decides a cycle, which a condition that nyl cannot evaluate may only seem to close.
             is_reversed = unit in _reachable(producer.unit, lambda name: self._written_units(environment, name))
-            return f"the spec of {producer} makes it wait for {unit}" if is_reversed else None
+            return (f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY) if is_reversed else None
         is_new_order = producer.environment not in self._written_needs(environment)
         if is_new_order and environment in _reachable(producer.environment, self._possible_needs):
-            return f"the environments {environment} and {producer.environment} would wait for each other"
+            return f"the environments {environment} and {producer.environment} would wait for each other", _WRITE_ENTRY
         return None
 
     def _report_invalid_units(self) -> None:

@@ -12,6 +12,7 @@ ReadFile = Callable[[str], bytes | None]
 """Returns the content of a file by its path from the repository root, or None if it does not exist."""
 
 _EXACT = re.compile(r"v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)")
+_COMMENT = re.compile("#.*")
 
 
 class VersionFile(Struct, frozen=True):
@@ -30,7 +31,7 @@ def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFi
     for each in (module, *module.parents):
         path = str(each / f".{kind.lower()}-version")
         if each.name and (content := read(path)) is not None:
-            match = _EXACT.fullmatch(content.decode(errors="replace").strip())
+            match = _EXACT.fullmatch(_COMMENT.sub("", content.decode(errors="replace")).strip())
             return VersionFile(path, match[1]) if match else None
     return None
 

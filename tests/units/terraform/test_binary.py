@@ -160,7 +160,7 @@ def test_a_shim_selects_the_version_by_module_directory(module: Module, pinned: 
 def test_the_nearest_version_file_outside_the_root_is_the_default_version(module: Module) -> None:
     module.write("0.0.1", ".terraform-version")
     module.applied(size=1)
-    module.write("v0.0.2\n", "infra/.terraform-version")
+    module.write("# pinned\r\nv0.0.2\r\n", "infra/.terraform-version")
     assert "requires terraform 0.0.2" in unfit(module.apply())
     module.spec["version"] = module.version
     module.applied()
