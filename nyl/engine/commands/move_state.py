@@ -18,6 +18,7 @@ from nyl.engine.model.results import Report
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, declared_environment, ledger_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.former_units import as_moved, without_recorded
 from nyl.engine.rules.holds import apply_hold
 from nyl.engine.rules.ledger import changed_documents, is_replaceable, with_replaced_attempts
 from nyl.engine.rules.lifecycle import is_permitted, mark_retained
@@ -44,7 +45,7 @@ from nyl.state.admin.local import check_published
 from nyl.state.admin.move import MoveCommit, copy_renamed, copy_state
 from nyl.state.init import location_record
 from nyl.state.model.commit_message import format_transition, with_trailers
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
 from nyl.state.model.snapshot import RENAMED, Renaming, StateSnapshot
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
@@ -109,7 +110,8 @@ def move_units(workspace: Workspace, operation: StateOperation, origin: str, uni
     for error in invocation.failures.values():
         raise error
     declared = {name: rendered.rendering.units for name, rendered in invocation.rendered.items()}
-    move = _UnitMove(workspace, operation, source, target, named_units(origin, units), declared)
+    removed_at = invocation.rendered[origin].source.commit
+    move = _UnitMove(workspace, operation, source, target, named_units(origin, units), declared, removed_at)
     at_source = replace(operation, environment=origin)
     operate_on(workspace, source, at_source, move.retain)
     return operate_on(workspace, source, at_source, move.transfer)
@@ -259,6 +261,8 @@ class _UnitMove(Struct, frozen=True):
     units: tuple[str, ...]
     declared: Mapping[str, Mapping[str, RenderedUnit]]
     """Environment -> the units that it selects."""
+    removed_at: str
+    """The source commit of the old environment, which no longer selects the units."""
 
     def retain(self, source: StateSnapshot, _: Actor) -> StateChange:
         """Turn the units into tombstones in the source state."""
@@ -276,14 +280,17 @@ class _UnitMove(Struct, frozen=True):
         operate_on(self.workspace, self.target, self.operation, partial(self._receive, source, moved))
         dropped = dict.fromkeys(self.units)
         desired = changed_documents(source.desired, {**moved.desired, **dropped})
-        return self._change(
-            "moved",
-            StateChange(
-                DraftTransition(
-                    desired=desired, observed=changed_documents(source.observed, {**moved.observed, **dropped})
-                )
-            ),
-        )
+        observed = changed_documents(source.observed, {**moved.observed, **dropped})
+        transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(source))
+        return self._change("moved", StateChange(transition))
+
+    def _with_former_units(self, source: StateSnapshot) -> EnvironmentRecord | None:
+        """Return the old environment's record, in which older commits find the units' new place."""
+        record = source.environment_record
+        if record is None:
+            return None
+        moved = (as_moved(source.desired[unit], self.removed_at, self.operation.environment) for unit in self.units)
+        return replace(record, former_units=(*without_recorded(record.former_units, source.desired), *moved))
 
     def _receive(self, source: StateSnapshot, moved: StateSnapshot, target: StateSnapshot, _: Actor) -> StateChange:
         self._check(source, target)

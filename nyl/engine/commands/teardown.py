@@ -53,6 +53,7 @@ from nyl.project.resources import Environment
 from nyl.state.model.documents import (
     DeletionIntent,
     DesiredUnit,
+    EnvironmentRecord,
     Hold,
     LifecycleState,
     TeardownRequested,
@@ -144,7 +145,17 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         ledger, takeover = self.ledger, self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(ledger, self.facts, self.units, body, runner, evaluated_at)
-        return replace(transition, environment=imported_record(ledger)) if transition.desired else transition
+        return replace(transition, environment=self._environment_record) if transition.desired else transition
+
+    @property
+    def _environment_record(self) -> EnvironmentRecord | None:
+        """The environment's record, if it changes. Once no unit remains, the released ones must run again too."""
+        imported = imported_record(self.ledger)
+        record = imported or self.ledger.snapshot.environment_record
+        has_units = any(document.unit.uid for document in self.ledger.recorded.values())
+        if record is None or has_units or not record.former_units:
+            return imported
+        return replace(record, former_units=tuple(each for each in record.former_units if each.moved_to))
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""

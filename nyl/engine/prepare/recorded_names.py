@@ -64,6 +64,10 @@ class RecordedNames:
                 return document.unit.name
         return name if is_stored else None
 
+    def name_of(self, uid: str | None) -> str | None:
+        """Return the stored name of an incarnation, or None if this state does not record it."""
+        return self._names_by_uid.get(uid)
+
     def used_as(self, producer: Producer, commits: Collection[str]) -> set[str]:
         """Return the stored names of the units that a consumer may use, if it was deployed from one of `commits`."""
         if producer.uid in self._names_by_uid:

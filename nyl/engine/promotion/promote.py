@@ -375,7 +375,7 @@ def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
     foreign = ForeignProducers(states, states.workspace.worktree.declared, {}, prepared.source)
     for unit in prepared.units.values():
         resolution = survey.resolutions[unit.name]
-        if resolution.status is DecisionStatus.HELD or resolution.kept_commit is not None:
+        if resolution.status is DecisionStatus.HELD or resolution.is_skipped:
             continue
         for address in sorted(unit.foreign, key=str):
             references = (reference for reference in unit.references if reference.producer == address)

@@ -59,6 +59,8 @@ class UnitAttestations(Struct, frozen=True):
     """The units whose records are deleted."""
     rechecked: Mapping[str, Mapping[str, Attestation]] = {}
     """The results that this run obtained for existing receipts, after their dependencies had run."""
+    restored: Mapping[str, ObservedUnit] = {}
+    """The checkpoints that come from the state's history, and so count as stored."""
 
     def changes(self) -> dict[str, Attestations | None]:
         """Return the documents to write, by unit. None deletes those of a replaced receipt."""
@@ -121,7 +123,8 @@ class UnitAttestations(Struct, frozen=True):
     def _rank(self, unit: str) -> int:
         """Order receipts: the stored ones come first, then those of each dead run, and then this run's."""
         subject = receipt_subject(self._observed(unit))
-        if subject is None or subject == receipt_subject(self.snapshot.observed.get(unit)):
+        stored = self.restored.get(unit) or self.snapshot.observed.get(unit)
+        if subject is None or subject == receipt_subject(stored):
             return -1
         return self.dead_runs.index(subject.run) if subject.run in self.dead_runs else len(self.dead_runs)
 

@@ -85,6 +85,8 @@ class Ledger(Struct, dict=True):
     """The declared dependencies of the units that have been resolved."""
     rechecked: dict[str, Mapping[str, Attestation]] = {}
     """Unit -> the results of this run's check of its outdated attestations, which may be none."""
+    restored: dict[str, ObservedUnit] = {}
+    """The results that this run took from the state's history, and did not obtain itself."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -113,6 +115,11 @@ class Ledger(Struct, dict=True):
             self.desired.pop(unit, None)
             if unit in before:
                 self.desired[unit] = before[unit]
+
+    def restore(self, document: DesiredUnit, result: Checkpoint) -> None:
+        """Record a released unit again."""
+        name = document.unit.name
+        self.desired[name], self.results[name], self.restored[name] = document, result, result.observed
 
     def drop(self, unit: str, kept: DesiredUnit | None = None) -> None:
         """Delete a unit's records, optionally keeping the desired document `kept`."""
@@ -148,7 +155,13 @@ class Ledger(Struct, dict=True):
     def attestations(self) -> UnitAttestations:
         """The attestations of the units' latest receipts."""
         return UnitAttestations(
-            self.snapshot, self.results, sort_runs(self.takeover.runs), self.dependencies, self.dropped, self.rechecked
+            self.snapshot,
+            self.results,
+            sort_runs(self.takeover.runs),
+            self.dependencies,
+            self.dropped,
+            self.rechecked,
+            self.restored,
         )
 
     def is_held(self, unit: str) -> bool:

@@ -286,7 +286,7 @@ def _current_scripts(
     """Return the stored documents of the scripts that are current without having run."""
     found = {}
     for name, resolution in resolutions.items():
-        is_current = resolution.status is DecisionStatus.CURRENT and resolution.kept_commit is None
+        is_current = resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped
         recorded = ledger.snapshot.desired.get(name)
         if recorded and is_current and prepared.units[name].is_script and name not in ledger.results:
             found[name] = recorded

@@ -59,4 +59,4 @@ class AttestationReports(Struct, frozen=True):
     def _is_deployed_as_declared(self, name: str) -> bool:
         """A held unit, or one that a rollback skips, cannot be corrected by this commit. It must not fail every run."""
         resolution = self.resolutions[name]
-        return resolution.status is DecisionStatus.CURRENT and resolution.kept_commit is None
+        return resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped

@@ -356,7 +356,7 @@ def claim_warnings(
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
         spec, resolution = unit.rendered.spec, resolver.resolutions[name]
-        is_skipped = resolution.kept_commit is not None or (only is not None and name not in only)
+        is_skipped = resolution.is_skipped or (only is not None and name not in only)
         if is_skipped or not (unit.is_script and "claims" in spec):
             continue
         document = ledger.desired_of(name)

@@ -21,6 +21,7 @@ from nyl.engine.rules.decision import DecisionStatus, forward_only_commit, witho
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.deployment import undeployed_units
 from nyl.engine.rules.drift import outdated_observations
+from nyl.engine.rules.former_units import as_released, former_units, without_recorded
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
@@ -54,7 +55,7 @@ from nyl.engine.run.unit_reports import (
     why_not_started,
 )
 from nyl.state.model.commit_message import INTERRUPTED_AT
-from nyl.state.model.documents import EnvironmentRecord, LifecycleState
+from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState
 from nyl.state.model.lease import needs_import
 from nyl.state.model.snapshot import Consumption, Landed, Transition
 
@@ -273,7 +274,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             if recorded is None or (only is not None and name not in only):
                 continue
             untouched = self.ledger.desired.get(name) in (None, mark_active(recorded))
-            if resolution.status is DecisionStatus.CURRENT and untouched and resolution.kept_commit is None:
+            if resolution.status is DecisionStatus.CURRENT and untouched and not resolution.is_skipped:
                 document = desired_document(self.facts, self.prepared.units[name], resolution, recorded)
                 if changed_without_running(recorded, document, self.prepared.step_files):
                     self.ledger.desired[name] = with_secret_ranges(self.facts, document)
@@ -325,7 +326,7 @@ class Conclusion(Struct, frozen=True, dict=True):
     def _is_deployed(self, name: str) -> bool:
         """Return whether a unit needs no run. Unlike `_is_current`, this allows a hold and a skip by a rollback."""
         resolution, observed = self.resolutions[name], self.ledger.observed_of(name)
-        if resolution.status is DecisionStatus.CURRENT or resolution.kept_commit is not None:
+        if resolution.status is DecisionStatus.CURRENT or resolution.is_skipped:
             return True
         if observed is None or observed.receipt is None or observed.condition is not None:
             return False
@@ -334,6 +335,13 @@ class Conclusion(Struct, frozen=True, dict=True):
     @property
     def _applied_sequence(self) -> int | None:
         return applied_sequence(self.prepared, self.ledger.snapshot) if self.facts.operation == "reconcile" else None
+
+    @property
+    def _former_units(self) -> tuple[FormerUnit, ...]:
+        snapshot = self.ledger.snapshot
+        removed = self.deletions.record.released.keys() - self.prepared.units.keys()
+        released = as_released(snapshot, removed, self.facts.source_commit, self.kinds)
+        return without_recorded((*former_units(snapshot), *released), self.ledger.recorded)
 
     def _environment_record(self, now: Instant) -> EnvironmentRecord:
         before = self.ledger.snapshot.environment_record
@@ -351,6 +359,7 @@ class Conclusion(Struct, frozen=True, dict=True):
                 filterfalse(self._is_deployed, self.prepared.units),
                 replaces_hotfix=restores_promoted_commit(self.prepared, self.ledger.snapshot),
             ),
+            former_units=self._former_units,
         )
         if not (self._settles and all(map(self._is_current, record.ownership))):
             return record

@@ -16,7 +16,7 @@ from nyl.engine.rules.ancestry import Relation, keeps_unit, missing_changes, rem
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.run.source_checks import Deployed
 from nyl.git.history import fetch_merge_base, is_known_ancestor, precedes
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
 from nyl.state.model.snapshot import environment_names, former_names
 from nyl.state.store import StateStore
 
@@ -63,6 +63,13 @@ class Forks:
         """Return whether the source has removed a unit that an earlier source commit merely lacked."""
         fork = self._fork(spared_since)
         return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.base))
+
+    def adds_again(self, former: FormerUnit) -> bool:
+        """Return whether the source declares a released or moved unit anew, and not just from before it left."""
+        fork = self._fork(former.removed_at)
+        if fork.relation is not Relation.DIVERGED:
+            return fork.relation is Relation.CONTAINS
+        return self._changes_ownership(former.unit, former.names, fork.base)
 
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. A snapshot counts as its base."""
@@ -112,6 +119,8 @@ class Forks:
 
     def _has_removed(self, document: DesiredUnit, base: str | None) -> bool:
         """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
+        return self._changes_ownership(document.unit, (document.unit.name, *former_names(document)), base)
+
+    def _changes_ownership(self, unit: UnitIdentity, names: tuple[str, ...], base: str | None) -> bool:
         history = DeclarationHistory(self._workspace, self._environment)
-        names = frozenset({document.unit.name, *former_names(document)})
-        return history.changes_ownership(document.unit, names, self._commit, self._tip or self._commit, base)
+        return history.changes_ownership(unit, frozenset(names), self._commit, self._tip or self._commit, base)

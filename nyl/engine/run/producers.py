@@ -27,12 +27,13 @@ from nyl.engine.prepare.states import States, stored_artifact
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import Dependencies, upstream_runs
+from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition
-from nyl.git.history import fetch_merge_base
+from nyl.git.history import fetch_merge_base, search_history
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
-from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
+from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.state.model.snapshot import former_names
 
 ArtifactReader = Callable[[str, str], Any]
@@ -178,6 +179,8 @@ class ForeignProducers(Struct, dict=True):
         recorded = names.find(address.unit, self._source)
         stored = recorded or self._name_in_rename(names, address.unit)
         document = names.state.desired.get(stored)
+        if document is None and (moved := self._before_move(names, address.unit)):
+            return moved
         obstacle = before.obstacle(recorded or address.unit) or before.obstacle(stored)
         # A removed unit waits for its teardown, which says nothing about its receipt.
         if obstacle is not None and not (document and self._has_left(document)):
@@ -185,6 +188,31 @@ class ForeignProducers(Struct, dict=True):
         if document is None and self._was_removed(names, address.unit):
             return _removed(address, environment)
         return self._receipt(names, address, stored)
+
+    def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
+        """Find a moved unit by its uid, because it may have been renamed or moved again."""
+        for environment in sorted(self.environments, key=lambda name: name != former.moved_to):
+            names = self._names(environment)
+            if isinstance(names, NylError):
+                if environment == former.moved_to:
+                    return UnitAddress(former.unit.name, environment), _unreadable(environment, names)
+            elif stored := names.name_of(former.unit.uid):
+                address = UnitAddress(stored, environment)
+                return address, self._receipt(names, address, stored)
+        return None
+
+    def _before_move(self, names: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
+        """Read a producer that the consumer's source places in the environment that it has since left."""
+        refs = SourceRemote(self.states.workspace).refs
+        for former in reversed(former_units(names.state)):
+            if former.moved_to is None or unit not in former.names:
+                continue
+            with suppress(NylError):
+                if search_history(refs, former.removed_at, [self._source.tip]):
+                    return None
+            found = self.moved(former)
+            return found[1] if found else None
+        return None
 
     def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
         """Return why a producer, or a value that `references` read, will not become available without a change."""
@@ -258,7 +286,7 @@ class ForeignProducers(Struct, dict=True):
 
     def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
         """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
-        environment = self._environment_of(reference.producer)
+        environment = self._environment_of(UnitAddress(producer.provenance.unit, producer.provenance.environment))
         names, current = self._names(environment), self._current(environment)
         assert isinstance(names, RecordedNames)
         document = next(each for each in names.state.desired.values() if each.unit.uid == producer.provenance.uid)

@@ -100,6 +100,13 @@ class Resolution(Struct, frozen=True):
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
     """Set if the unit's test is outdated, and a reconcile of the whole environment would repeat it."""
+    moved: ProducerReceipt | None = None
+    """For a unit that is skipped because it now belongs to another environment, its receipt there."""
+
+    @property
+    def is_skipped(self) -> bool:
+        """Whether the unit keeps a receipt that need not match its declaration in the source."""
+        return self.kept_commit is not None or self.moved is not None
 
     @property
     def awaits_recheck(self) -> bool:
@@ -142,7 +149,9 @@ class Resolver:
         source_commit: str = "",
         is_diverged: Callable[[str], bool] = lambda _: False,
         exclusions: Mapping[str, str] | None = None,
+        former: Mapping[str, Resolution] | None = None,
     ) -> None:
+        self._former = former or {}
         self._exclusions = exclusions or {}
         self.is_older = is_older
         self._is_diverged = is_diverged
@@ -273,6 +282,8 @@ class Resolver:
             return self._resolve_held(unit, producers, missing)
         if fence := self._incarnation_conflict(unit):
             return Resolution(blocked(Cause.FORMER_INCARNATION, fence))
+        if unit.name in self._former:
+            return self._former[unit.name]
         if unit.name in self._exclusions:
             return self._resolve_excluded(unit, producers, missing)
         if not missing:
@@ -528,6 +539,8 @@ class Resolver:
         return attested
 
     def _own_producer(self, name: str) -> ProducerReceipt | Unavailable:
+        if moved := self.resolutions[name].moved:
+            return moved
         decision = self.resolutions[name].decision
         observed = self.ledger.observed_of(name)
         provenance = self.ledger.provenance_of(name)

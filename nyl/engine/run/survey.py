@@ -26,6 +26,7 @@ from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.dead_runs import load_ledger
 from nyl.engine.run.dependents import Needs, declared_readers
 from nyl.engine.run.forks import Forks
+from nyl.engine.run.former_units import recall_former_units
 from nyl.engine.run.leaving import find_leaving, recorded_before
 from nyl.engine.run.producers import ForeignProducers, UpstreamOutcome
 from nyl.engine.run.removal_checks import check_removals
@@ -116,6 +117,8 @@ def resolve_environment(
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history)
     forks = Forks(workspace, prepared, store, ledger)
+    foreign = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
+    former = recall_former_units(prepared, ledger, store, forks, foreign, rules.reapplied)
     # A preview's branch is routinely rewritten, so its history is no evidence. The recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
@@ -124,7 +127,6 @@ def resolve_environment(
     own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
-    foreign = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
     resolver = Resolver(
         units,
         prepared.order,
@@ -138,6 +140,7 @@ def resolve_environment(
         is_diverged=forks.is_diverged,
         source_commit=prepared.source.commit,
         exclusions=_exclusions(prepared),
+        former=former,
     )
     lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
     lifecycle.declared_readers = partial(declared_readers, workspace, prepared)
@@ -241,7 +244,7 @@ def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_pre
     """Return the producers of the units that are deployed as declared. A preview assumes that executions succeed."""
     needs = {}
     for name, resolution in resolver.resolutions.items():
-        if resolution.kept_commit is not None or resolution.status in _WAITS_FOR_OPERATOR:
+        if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
         if is_preview or resolution.decision.readable:
             needs[name] = prepared.units[name].needs

@@ -381,6 +381,25 @@ class Settled(Document, frozen=True):
     extra: Data = {}
 
 
+class FormerUnit(Document, frozen=True):
+    """A unit that was moved to another environment, or released although it is not safe to run again."""
+
+    unit: UnitIdentity
+    removed_at: str
+    """The source commit at which it left."""
+    former_names: tuple[str, ...] = ()
+    moved_to: str | None = None
+    desired_commit: str | None = None
+    """With `observed_commit`, the last state that recorded a released unit."""
+    observed_commit: str | None = None
+    extra: Data = {}
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Its names, newest first."""
+        return (self.unit.name, *reversed(self.former_names))
+
+
 class EnvironmentRecord(Document, frozen=True):
     """The environment as the last transition resolved it: desired/environment.yaml."""
 
@@ -396,6 +415,7 @@ class EnvironmentRecord(Document, frozen=True):
     applied_promotion_sequence: int | None = None
     undeployed_units: tuple[str, ...] | None = None
     """The units that have yet to run for that promotion. None if there is none, or an earlier release applied it."""
+    former_units: tuple[FormerUnit, ...] = ()
 
 
 class PreviewRecord(Document, frozen=True):

@@ -1,0 +1,74 @@
+"""A hotfix does not take a unit that was released or moved since for a new one."""
+
+from typing import Any
+
+from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.world import World
+
+
+def job(world: World, version: str = "v1", environment: str = "dev", **spec: Any) -> World:
+    return world.unit("job", labels={"in": environment}, writes={"id": version}, **spec)
+
+
+def app(world: World, script: str = "", **values: Any) -> World:
+    return world.unit("app", labels={"in": "dev"}, script=script, values=values)
+
+
+def release(world: World, **spec: Any) -> None:
+    for name in ("dev", "shared"):
+        world.environment(name, unitSelector={"matchLabels": {"in": name}}, protectedRefs=["main", "hotfix"])
+    app(job(world, **spec), id=from_unit("job", "id")).initialise("dev", "shared").reconcile()
+    world.git("branch", "hotfix")
+
+
+def hotfix(world: World, script: str, version: str = "v1", exits: int = 0, **spec: Any) -> list[str]:
+    world.git("switch", "-q", "hotfix")
+    fix = app(job(world, version, **spec), script, id=from_unit("job", "id")).commit(branch="hotfix")
+    world.git("switch", "-q", "main")
+    world.plan("--source", fix)
+    world.forget().reconcile("--source", fix, cwd=world.clone(fix, "--depth=1"), exits=exits)
+    return world.ran()
+
+
+def remove_job(world: World) -> None:
+    app(world.remove("units/job.yaml")).commit()
+    world.reconcile()
+
+
+def test_a_released_script_runs_again_only_if_it_is_changed_or_added_again(world: World) -> None:
+    release(world)
+    remove_job(world)
+    assert hotfix(world, "true") == ["app"]
+    assert world.reconcile().verdicts()["job"] == "released"
+    assert hotfix(world, "true", "v2") == ["job", "app"]
+    world.reconcile()
+    job(world, "v2").commit()
+    world.forget().reconcile()
+    assert world.ran() == ["job"]
+
+
+def test_tearing_down_the_environment_forgets_its_released_scripts(world: World) -> None:
+    release(world)
+    remove_job(world)
+    world.nyl("teardown", "-e", "dev", "--all")
+    assert "formerUnits" not in world.stored("desired/environment.yaml", "desired")
+
+
+def test_a_moved_unit_is_read_in_its_new_environment(world: World) -> None:
+    release(world, forwardOnly=True)
+    app(job(world, "v2", "shared", forwardOnly=True), id=from_unit("job", "id", "shared")).commit()
+    world.nyl("state", "move", "-e", "shared", "--from-environment", "dev", "--unit", "job")
+    world.reconcile("-e", "shared")
+    assert hotfix(world, "true", forwardOnly=True) == ["app"]
+    assert world.stored("desired/units/app.yaml", "desired")["resolvedSpec"]["values"] == {"id": "v2"}
+    assert hotfix(world, "true", "v3", exits=2, forwardOnly=True) == []
+    assert world.reconcile().verdicts().keys() == {"app"}
+
+
+def test_a_reader_in_a_third_environment_follows_the_move(world: World) -> None:
+    world.environment("prod", unitSelector={"matchLabels": {"in": "prod"}})
+    release(world.unit("reader", labels={"in": "prod"}, values={"id": from_unit("job", "id", "dev")}))
+    before = world.initialise("prod").git("rev-parse", "HEAD")
+    app(job(world.remove("units/reader.yaml"), environment="shared")).commit()
+    world.nyl("state", "move", "-e", "shared", "--from-environment", "dev", "--unit", "job")
+    assert world.reconcile("-e", "prod", "--source", before).verdicts("prod") == {"reader": "executed"}
