@@ -4,6 +4,7 @@ No operator cleans up after a preview, so its failed executions are torn down to
 Command may also turn out to manage the resources of a declared environment.
 """
 
+import re
 from collections.abc import Callable, Iterable
 
 from msgspec import Struct
@@ -11,7 +12,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.rules.attempts import attempts_of, may_exist, teardown_inputs
-from nyl.engine.rules.twins import both_steps_read, have_claims, result_of, teardown_reads
+from nyl.engine.rules.twins import both_steps_read, have_claims, teardown_reads
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 
@@ -33,6 +34,37 @@ class Deployed(Struct, frozen=True):
     def address(self) -> UnitAddress:
         """The unit and its environment."""
         return UnitAddress(self.document.unit.name, self.document.unit.environment)
+
+    @property
+    def outputs(self) -> Data:
+        """The outputs of its last success."""
+        return self.observed.receipt.outputs if self.observed and self.observed.receipt else {}
+
+
+class Teardown(Struct, frozen=True):
+    """One version of a preview's Command, with the unit's receipt."""
+
+    unit: Deployed
+    command_lines: tuple[str, ...] = ()
+    """The lines of the command's files that contain a `NYL_*` variable."""
+    teardown_lines: tuple[str, ...] = ()
+
+    def reads(self, variable: str) -> bool:
+        """Return whether the teardown uses a variable, in its spec or in its files."""
+        return teardown_reads(self._with_files, variable)
+
+    def selects_by(self, variable: str, other: Data) -> bool:
+        """Return whether a name can select other resources than those of the spec `other`. Both steps must use it."""
+        if self.unit.document.spec.get("command") != other.get("command"):
+            return self.reads(variable)
+        return both_steps_read(self._with_files, variable)
+
+    @property
+    def _with_files(self) -> Data:
+        spec = self.unit.document.spec
+        command = [spec.get("command"), *self.command_lines]
+        teardown = [spec.get("teardown"), *self.teardown_lines]
+        return {**spec, "command": command, "teardown": teardown}
 
 
 def versions_to_tear_down(unit: Deployed, has_other_files: Callable[[DesiredUnit], bool]) -> list[Version]:
@@ -82,18 +114,19 @@ def replaced_teardown_warning(before: Deployed, unit: RenderedUnit) -> Diagnosti
     return None
 
 
-def owner_of_result(unit: Deployed, declared: Iterable[Deployed]) -> UnitAddress | None:
-    """Return the declared Command that has recorded the same teardown inputs and the same, non-empty outputs."""
-    result = result_of(unit.document, unit.observed)
-    if result is None:
-        return None
-    return _first_twin(unit.document, (each for each in declared if result_of(each.document, each.observed) == result))
+def owner_of(teardown: Teardown, declared: Iterable[Deployed]) -> UnitAddress | None:
+    """Return the declared Command whose resources a preview's teardown would delete."""
+    return next((other.address for other in declared if _deletes_resources_of(other, teardown)), None)
 
 
-def owner_of_teardown(execution: DesiredUnit, declared: Iterable[Deployed]) -> UnitAddress | None:
-    """Return the declared Command with the same teardown inputs as a failed execution, which has no outputs."""
-    inputs = teardown_inputs(execution.resolved_spec)
-    return _first_twin(execution, (each for each in declared if teardown_inputs(each.document.resolved_spec) == inputs))
+def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
+    """Return whether a failed push changed the teardown to one that nothing ties to the preview.
+
+    Such a push often fails because it names resources that already exist.
+    """
+    document = failed.unit.document
+    is_changed = teardown_inputs(document.resolved_spec) != teardown_inputs(recorded.resolved_spec)
+    return is_changed and "claims" not in document.spec and lacks_own_name(failed)
 
 
 def selects_by_environment(spec: Data, other: Data) -> bool:
@@ -106,20 +139,40 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
     return both_steps_read(spec, "NYL_ENVIRONMENT")
 
 
-def lacks_own_name(unit: Deployed) -> bool:
-    """Return whether nothing shows that a Command's result differs from those of other environments."""
-    document = unit.document
-    outputs = unit.observed.receipt.outputs if unit.observed and unit.observed.receipt else {}
-    has_name = document.unit.environment in str([teardown_inputs(document.resolved_spec), outputs])
-    return not (has_name or teardown_reads(document.spec, "NYL_ENVIRONMENT"))
+def lacks_own_name(teardown: Teardown) -> bool:
+    """Return whether a teardown receives the preview's name neither from its inputs nor from its outputs."""
+    document = teardown.unit.document
+    received = [teardown_inputs(document.resolved_spec)]
+    if teardown.reads("NYL_RECEIPT"):
+        received.append(teardown.unit.outputs)
+    # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
+    name = r"[\W_]?".join(map(re.escape, document.unit.environment.split("-")))
+    has_name = re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", str(received), re.IGNORECASE)
+    return not (has_name or teardown.reads("NYL_ENVIRONMENT"))
 
 
-def _first_twin(document: DesiredUnit, candidates: Iterable[Deployed]) -> UnitAddress | None:
-    for other in candidates:
-        spec = other.document.spec
-        if not (have_claims(document.spec, spec) or selects_by_environment(document.spec, spec)):
-            return other.address
-    return None
+def _deletes_resources_of(other: Deployed, teardown: Teardown) -> bool:
+    own = teardown.unit.document
+    if teardown_inputs(own.resolved_spec) != teardown_inputs(other.document.resolved_spec):
+        return False
+    if have_claims(own.spec, other.document.spec) or selects_by_environment(own.spec, other.document.spec):
+        return False
+    outputs = teardown.unit.outputs
+    if outputs and outputs == other.outputs:
+        return True
+    return not _can_tell_apart(teardown, other.document)
+
+
+def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
+    """Return whether a teardown reads anything that differs from a declared Command's equal one."""
+    own = teardown.unit.document
+    if own.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
+        return True
+    if teardown.selects_by("NYL_ENVIRONMENT", declared.spec):
+        return True
+    if own.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):
+        return True
+    return bool(teardown.unit.outputs) and teardown.reads("NYL_RECEIPT")
 
 
 def _claims_more(one: DesiredUnit, other: DesiredUnit) -> bool:

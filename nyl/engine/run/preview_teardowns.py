@@ -8,6 +8,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
+from nyl.engine.prepare.content import rooted
 from nyl.engine.prepare.previews import hidden_states
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.states import ReadState
@@ -16,10 +17,11 @@ from nyl.engine.rules.claims import Claimant, unreadable_error
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.previews import (
     Deployed,
+    Teardown,
     Version,
     lacks_own_name,
-    owner_of_result,
-    owner_of_teardown,
+    may_be_foreign,
+    owner_of,
     versions_to_tear_down,
 )
 from nyl.engine.run.executor import UnitExecutor
@@ -35,7 +37,7 @@ _SETTLE = (
 )
 
 
-class _Teardown(Struct, frozen=True):
+class _Loaded(Struct, frozen=True):
     recorded: RecordedUnit
     must_succeed: bool
 
@@ -47,18 +49,22 @@ class PreviewTeardowns(Struct, dict=True):
     corrected: Mapping[str, DesiredUnit] = {}
     """The documents that replace the recorded ones. They are not stored, because they may be wrong too."""
     _observed: dict[str, ObservedUnit | None] = {}
-    _teardowns: dict[str, list[_Teardown]] = {}
+    _teardowns: dict[str, list[_Loaded]] = {}
     _leftovers: dict[str, list[str]] = {}
 
     def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
         """Return whether a Command must be released, because a declared environment has the same resources."""
         self._observed[document.unit.name] = observed
-        if not _has_result(document, observed):
+        if document.unit.kind != SCRIPT_KIND:
             return False
-        owner = owner_of_result(Deployed(document, observed), self._declared_commands)
-        if owner is not None:
-            self._warn(document, f"was released without a teardown, because {owner} has the same teardown and outputs")
-        return owner is not None
+        versions = (document, *attempts_of(document, observed).versions)
+        try:
+            reasons = [self._reason_to_skip(version, document) for version in versions]
+        except NylError:
+            return False  # `read` reports the missing commit
+        if all(reasons):
+            self._warn(document, f"was released without a teardown, because {reasons[0]}")
+        return all(reasons)
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Load the files of all teardowns of these units, after `is_shared` has checked them."""
@@ -69,7 +75,7 @@ class PreviewTeardowns(Struct, dict=True):
                 found[name] = self._load(self.corrected.get(name, document), document)
                 if document.unit.kind == SCRIPT_KIND:
                     self._teardowns[name] = [
-                        _Teardown(self._load(each.document, document), each.must_succeed)
+                        _Loaded(self._load(each.document, document), each.must_succeed)
                         for each in self._versions(document)
                     ]
             except NylError as error:
@@ -114,9 +120,15 @@ class PreviewTeardowns(Struct, dict=True):
         if name in self.corrected:
             self._note_skipped_execution(unit, self.corrected[name])
             return [Version(self.corrected[name])]
-        self._check_readable(unit)
-        versions = versions_to_tear_down(unit, partial(self._has_other_files, document))
-        return [each for each in versions if not self._is_foreign(each.document, document)]
+        self._check_readable(document)
+        versions = []
+        for version in versions_to_tear_down(unit, partial(self._has_other_files, document)):
+            commit = version.document.source_commit[:12]
+            if reason := self._reason_to_skip(version.document, document):
+                self._warn(document, f"skips the teardown of commit {commit}, because {reason}")
+            else:
+                versions.append(version)
+        return versions
 
     def _note_skipped_execution(self, unit: Deployed, corrected: DesiredUnit) -> None:
         covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
@@ -126,29 +138,33 @@ class PreviewTeardowns(Struct, dict=True):
             if teardown_inputs(execution.spec) not in covered
         ]
 
-    def _is_foreign(self, execution: DesiredUnit, document: DesiredUnit) -> bool:
-        """An execution that names a declared environment's resources often fails because they already exist."""
-        if teardown_inputs(execution.resolved_spec) == teardown_inputs(document.resolved_spec):
-            return False
-        owner = owner_of_teardown(execution, self._declared_commands)
-        if owner is not None:
-            reason = f"{owner} has the same one"
-        elif "claims" not in execution.spec and lacks_own_name(Deployed(execution, observed=None)):
-            reason = "it does not use the preview's name"
-        else:
-            return False
-        self._warn(
-            document, f"skips the teardown of the failed commit {execution.source_commit[:12]}, because {reason}"
-        )
-        return True
+    def _reason_to_skip(self, version: DesiredUnit, document: DesiredUnit) -> str | None:
+        """Return why the teardown of one of a Command's versions may delete another environment's resources."""
+        teardown = self._teardown_of(version, document)
+        # Reading the declared environments takes a fetch, which a teardown with the preview's name rarely needs.
+        if lacks_own_name(teardown) or teardown.unit.outputs:
+            owner = owner_of(teardown, self._declared_commands)
+            if owner is not None:
+                return f"{owner} has the same teardown"
+        return "it does not use the preview's name" if may_be_foreign(teardown, document) else None
+
+    def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:
+        unit = Deployed(replace(version, unit=document.unit), self._observed[document.unit.name])
+        files = self._named_files(version)
+        return Teardown(unit, files.command_lines, files.step_lines)
 
     def _has_other_files(self, document: DesiredUnit, execution: DesiredUnit) -> bool:
         if execution.source_commit == document.source_commit:
             return False
-        recorded = self.executor.recorded
-        spec = {field: value for field, value in execution.resolved_spec.items() if field != "verify"}
-        files = NamedFiles(spec, *recorded.project_directory(execution))
-        return files.has_step_files and bool(files.changes_since(recorded.project_directory(document)[0]).changed)
+        files = self._named_files(execution)
+        recorded, _ = self.executor.recorded.project_directory(document)
+        return files.has_step_files and bool(files.changes_since(recorded).changed)
+
+    def _named_files(self, version: DesiredUnit) -> NamedFiles:
+        spec = {field: value for field, value in version.resolved_spec.items() if field != "verify"}
+        tree, project = self.executor.recorded.project_directory(version)
+        declared = [rooted(project, file.path) for file in version.inputs.files if not file.unused]
+        return NamedFiles(spec, tree, project, declared)
 
     def _load(self, version: DesiredUnit, document: DesiredUnit) -> RecordedUnit:
         """Load a version with the unit's current identity and deletion. Raises NylError."""
@@ -158,13 +174,12 @@ class PreviewTeardowns(Struct, dict=True):
             raise found
         return found
 
-    def _check_readable(self, unit: Deployed) -> None:
+    def _check_readable(self, document: DesiredUnit) -> None:
         """Raise an unreadable state's error, unless the preview's name shows that the resources are its own."""
-        document, observed = unit.document, unit.observed
-        if not _has_result(document, observed):
+        if not lacks_own_name(self._teardown_of(document, document)):
             return
         for name, state in self._declared_states.items():
-            if isinstance(state, NylError) and lacks_own_name(unit):
+            if isinstance(state, NylError):
                 claimant = Claimant(document.unit.environment, document.unit.name, document.unit.kind, {})
                 raise unreadable_error(claimant, name, state)
 
@@ -190,8 +205,3 @@ class PreviewTeardowns(Struct, dict=True):
         warning = Diagnostic(Code.PREVIEW_SHARED, message, _SETTLE, Severity.WARNING, unit.environment, unit.name)
         if warning not in self.executor.warnings:
             self.executor.warnings.append(warning)
-
-
-def _has_result(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    has_outputs = observed is not None and observed.receipt is not None and bool(observed.receipt.outputs)
-    return document.unit.kind == SCRIPT_KIND and has_outputs

@@ -75,6 +75,18 @@ class NamedFiles(Struct, frozen=True, dict=True):
         """Whether `verify` or `teardown` names a file that exists."""
         return any(tracked_file(self.tree, path) for path in self._step_paths)
 
+    @property
+    def step_lines(self) -> tuple[str, ...]:
+        """The lines with a `NYL_*` variable in the files that `verify` or `teardown` may use."""
+        # A tool such as `docker compose` reads a declared file without naming it.
+        configuration = (file for file in self._files(self.declared) if not self._is_script(file))
+        return self._variable_lines({*self._step_paths, *configuration})
+
+    @property
+    def command_lines(self) -> tuple[str, ...]:
+        """The lines with a `NYL_*` variable in the files that `command` uses."""
+        return self._variable_lines(self._command_paths)
+
     def changes_since(self, recorded: SourceTree) -> StepChanges:
         """Compare the steps' files with those of the recorded commit."""
         changed = self._changed(self._step_paths, recorded)
@@ -83,6 +95,10 @@ class NamedFiles(Struct, frozen=True, dict=True):
         missing = tuple(path for path in changed if not tracked_file(self.tree, path))
         undeployed = {*self._changed(self._command_paths, recorded), *self._changed_shared_files(recorded)}
         return StepChanges(changed, missing, tuple(sorted(undeployed)))
+
+    def _variable_lines(self, paths: Iterable[str]) -> tuple[str, ...]:
+        found = self.tree.parse("variable-lines/1", self._files(paths), _variable_lines)
+        return tuple(line for lines in found.values() for line in lines)
 
     def _changed_shared_files(self, recorded: SourceTree) -> set[str]:
         """Return the changed files that `command` and `teardown` may both reach through a directory or a pattern."""
@@ -226,6 +242,11 @@ def _script_paths(script: str, directory: str) -> Iterator[str]:
             elif argv:
                 yield from _used_paths(argv, directory)
             argv = []
+
+
+def _variable_lines(content: bytes) -> list[str]:
+    code = _COMMENT.sub(r"\1", content.decode(errors="replace"))
+    return [line for line in code.splitlines() if "NYL_" in line]
 
 
 def _script_words(content: bytes) -> list[str]:

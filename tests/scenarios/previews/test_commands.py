@@ -123,6 +123,23 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     assert resources(project) == ["zone"]
 
 
+@pytest.mark.parametrize(("create", "exits"), [("mkdir -p db", 0), ("mkdir db", 3)])
+def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, exits):
+    unit(project, create, "rmdir db", name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
+    up(project, exits=exits)
+    assert down(project).verdicts("pr-7") == {"db": "released"}
+    assert resources(project) == ["db"]
+
+
+def test_scripts_that_read_the_environment_are_torn_down_although_dev_has_the_same_ones(project):
+    project.write("up.sh", "touch $NYL_ENVIRONMENT").write("down.sh", "rm $NYL_ENVIRONMENT")
+    unit(project, "sh $OLDPWD/up.sh", "sh $OLDPWD/down.sh", labels={"dev": "true"} | PREVIEWED)
+    project.initialise().reconcile()
+    up(project)
+    down(project)
+    assert resources(project) == ["dev"]
+
+
 @pytest.mark.parametrize("teardown", ["rmdir db", "rm -rf db"])
 def test_a_failed_push_that_names_the_resource_of_dev_is_not_torn_down(project, teardown):
     unit(project, "mkdir db", "rmdir db", name="db", labels={"dev": "true"}).initialise().reconcile()
