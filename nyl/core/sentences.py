@@ -47,6 +47,8 @@ class Phrase:
     text: str
     for_people: str | None = None
     in_workflow: str | None = None
+    for_several: str | None = None
+    """The wording in a warning that is merged with those of other units."""
 
     def __str__(self) -> str:
         return self.text

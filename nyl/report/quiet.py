@@ -1,20 +1,36 @@
-"""Remove the warnings that only repeat a unit's row, for terminals, comments and the status page.
+"""Remove the warnings that only repeat a unit's row, and merge those about one commit's removals.
 
-JSON and piped output keep every warning and its wording, because scripts depend on them.
+This applies to terminals, comments and the status page. JSON and piped output keep every warning and its wording,
+because scripts depend on them.
 """
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
-from nyl.core.sentences import map_parts
+from nyl.core.sentences import CommandLine, Phrase, Sentence, map_parts, parts_of
 from nyl.core.structs import replace
-from nyl.engine.model.results import LEFT_OWNERSHIP_SET, EnvironmentReport, LeavingReason, Report, Result, UnitReport
+from nyl.core.text import enumerated
+from nyl.engine.model.results import (
+    ALLOW_TEARDOWN,
+    LEFT_OWNERSHIP_SET,
+    EnvironmentReport,
+    LeavingReason,
+    Report,
+    Result,
+    UnitReport,
+)
+from nyl.engine.model.stops import Cause
+from nyl.report.reasons import with_single_fixes
 
 _WHY_LEFT = {
-    LeavingReason.REMOVED: "is no longer declared",
-    LeavingReason.DESELECTED: "is no longer selected",
-    LeavingReason.DISABLED: "is disabled",
+    LeavingReason.REMOVED: "no longer declared",
+    LeavingReason.DESELECTED: "no longer selected",
+    LeavingReason.DISABLED: "disabled",
 }
+_MAX_UNITS = 5
 
 
 def quieted(report: Report) -> Report:
@@ -33,10 +49,14 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
             explains_exit = Exit.ERROR in section.exit_hints  # with --fail-on-leaving
             return reasons.keys() <= units.keys() and not explains_exit
         unit = units.get(diagnostic.unit or "")
-        return diagnostic.code is Code.UNIT_RELEASED and unit is not None and unit.verdict is Result.RELEASED
+        if unit is None:
+            return False
+        if diagnostic.code is Code.TEARDOWN_PENDING:
+            return unit.cause is Cause.LEAVING_CONSUMER  # the reader decides about the consumer
+        return diagnostic.code is Code.UNIT_RELEASED and unit.verdict is Result.RELEASED
 
-    kept = (each for each in section.diagnostics if not repeats_rows(each))
-    diagnostics = tuple(_with_reason(each, reasons.get(each.unit or "")) for each in kept)
+    kept = (each for each in with_single_fixes(section.diagnostics) if not repeats_rows(each))
+    diagnostics = tuple(_with_merged_removals(kept, reasons, units))
     return replace(section, units=tuple(units.values()), diagnostics=diagnostics)
 
 
@@ -46,9 +66,67 @@ def _with_kept_resources(unit: UnitReport) -> UnitReport:
     return replace(unit, detail="its resources were kept")
 
 
+def _with_merged_removals(
+    diagnostics: Iterable[Diagnostic], reasons: Mapping[str, str], units: Mapping[str, UnitReport]
+) -> Iterator[Diagnostic]:
+    """Put one warning in place of those about the teardowns that one reconcile would allow."""
+    groups: dict[Diagnostic | None, list[Diagnostic]] = {}
+    for each in diagnostics:
+        is_removal = LEFT_OWNERSHIP_SET in parts_of(each.message) and any(_reconciles(each))
+        has_row = each.unit in reasons and each.unit in units
+        groups.setdefault(None if is_removal and has_row else each, []).append(each)
+    for key, group in groups.items():
+        if key is None and len(group) > 1:
+            yield _merged(group, reasons)
+        else:
+            yield _with_reason(group[0], reasons.get(group[0].unit or ""))
+
+
 def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
     """Say why a unit left, instead of only that it did."""
     if reason is None:
         return diagnostic
-    message = map_parts(diagnostic.message, lambda part: reason if part == LEFT_OWNERSHIP_SET else part)
+    message = map_parts(diagnostic.message, lambda part: f"is {reason}" if part == LEFT_OWNERSHIP_SET else part)
     return replace(diagnostic, message=message)
+
+
+def _merged(group: Sequence[Diagnostic], reasons: Mapping[str, str]) -> Diagnostic:
+    names = sorted(str(each.unit) for each in group)
+    why = " or ".join(dict.fromkeys(reasons[name] for name in names))
+    left = f"{len(names)} units of {group[0].environment} are {why}"
+    message = Sentence(left, "; their teardowns wait for ", ALLOW_TEARDOWN)
+    run = _combined(list(chain.from_iterable(map(_reconciles, group))))
+
+    def for_all(part: object) -> object:
+        if isinstance(part, Phrase) and part.for_several is not None:
+            return part.for_several
+        return run if _is_reconcile(part) else part
+
+    model = max(group, key=_review_needed)
+    return replace(model, unit=enumerated(names, _MAX_UNITS), message=message, fix=map_parts(model.fix, for_all))
+
+
+def _combined(lines: Sequence[CommandLine]) -> CommandLine:
+    """Return the reconcile that has the permissions of all these."""
+    options = dict.fromkeys(option for line in lines for option in line.options)
+    allows_all = any(line.has("allow-teardown") for line in lines)
+    kept = tuple(option for option in options if not (allows_all and option[0] == "allow-teardown-of"))
+    return replace(lines[0], options=kept, digests=tuple(digest for line in lines for digest in line.digests))
+
+
+def _commands(diagnostic: Diagnostic) -> Iterator[CommandLine]:
+    return (part for part in parts_of(diagnostic.fix) if isinstance(part, CommandLine))
+
+
+def _reconciles(diagnostic: Diagnostic) -> Iterator[CommandLine]:
+    return filter(_is_reconcile, _commands(diagnostic))
+
+
+def _is_reconcile(part: object) -> bool:
+    return isinstance(part, CommandLine) and part.name == "reconcile"
+
+
+def _review_needed(diagnostic: Diagnostic) -> tuple[bool, bool]:
+    """Order fixes by what the reader must review before the command: a plan, or at least a unit to approve."""
+    lines = list(_commands(diagnostic))
+    return any(line.is_for_review for line in lines), any(line.has("approve") for line in lines)

@@ -72,7 +72,7 @@ def changes_text(changed: Explanation | None, *, with_values: bool = True) -> st
 
 def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
     """Reword the reasons that diagnostics quote, and refer to another diagnostic instead of repeating its message."""
-    diagnostics = merged_warnings(diagnostics)
+    diagnostics = with_single_fixes(merged_warnings(diagnostics))
     units = {(section.environment, unit.unit): unit for section in report.environments for unit in section.units}
     for diagnostic in diagnostics:
         unit, message = units.get((diagnostic.environment or "", diagnostic.unit or "")), diagnostic.message
@@ -80,6 +80,29 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
             parts = (pointer_to(str(part), diagnostics) or reworded(part, unit.changed) for part in message.parts)
             message = message.separator.join(parts)
         yield replace(diagnostic, message=message)
+
+
+def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
+    """Refer to the warning that explains a rename or a shared resource, instead of repeating or opposing its fix."""
+    renames: dict[str | None, list[Diagnostic]] = {}
+    for each in diagnostics:
+        if each.code is Code.UNIT_MOVED:
+            renames.setdefault(each.environment, []).append(each)
+    shared = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
+
+    def explained_by(diagnostic: Diagnostic) -> Code | None:
+        if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared:
+            return Code.PREVIEW_SHARED  # the resources' owner tears them down, so no one should delete them
+        fixes = [each.fix for each in renames.get(diagnostic.environment, ())]
+        repeats_rename = bool(fixes) and diagnostic.fix in (*fixes, Clauses(*fixes))
+        return Code.UNIT_MOVED if repeats_rename and diagnostic.code is not Code.UNIT_MOVED else None
+
+    return [replace(each, fix=f"see {code.value}") if (code := explained_by(each)) else each for each in diagnostics]
+
+
+def displayed_severity(diagnostic: Diagnostic) -> Severity:
+    """Label a failed unit as an error. Reports keep it a warning, because the unit's result sets the exit code."""
+    return Severity.ERROR if diagnostic.code in (Code.UNIT_FAILED, Code.POLICY_DENIED) else diagnostic.severity
 
 
 def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:

@@ -8,6 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.exits import Exit
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.report.quiet import quieted
+from nyl.report.reasons import worded_diagnostics
 from tests.report.builders import leaver, reconciled, unit, warning
 
 LEAVES = {
@@ -24,3 +25,10 @@ KEPT = {
 @pytest.mark.parametrize("report", KEPT.values(), ids=KEPT)
 def test_a_warning_stays_if_it_says_more_than_the_rows(report: Any) -> None:
     assert quieted(report) == report
+
+
+def test_no_one_is_told_to_delete_the_resources_that_a_preview_shared() -> None:
+    released = warning(Code.UNIT_RELEASED, unit="zone")
+    shared = warning(Code.PREVIEW_SHARED, unit="zone")
+    fixes = [each.fix for each in worded_diagnostics(reconciled(), (released, shared))]
+    assert fixes == ["see NYL-PREVIEW-SHARED", shared.fix]

@@ -37,7 +37,6 @@ from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
-from nyl.report.quiet import quieted
 from nyl.report.terminal import formatting_for, lines
 from nyl.report.text import report_chunks, without_streamed_output
 
@@ -165,6 +164,8 @@ def run_operation(
         is_quiet=view.is_interactive and view.on_terminal is not None,
     )
     if view.is_interactive and view.summary is not None:
+        from nyl.report.quiet import quieted
+
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
             if summary := view.summary(quieted(report)):
                 view.write(f"\n{summary}")

@@ -19,15 +19,14 @@ from msgspec import Struct
 from nyl.cli.shared.surroundings import environment_variables
 from nyl.cli.streams import write_err, write_out
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit, worst
 from nyl.core.sentences import Sentence, command, map_commands
 from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.engine.model.results import PRUNE, Report, ReportKind
 from nyl.report.documents import json_chunks, report_document
-from nyl.report.quiet import quieted
-from nyl.report.reasons import worded_diagnostics
+from nyl.report.reasons import displayed_severity, worded_diagnostics
 from nyl.report.terminal import diagnostics_text, formatting_for
 from nyl.report.text import report_chunks
 
@@ -139,12 +138,11 @@ def emit(
     variables that are not `public_variables`. The terminal output hides the `secrets` too, unless it is JSON or
     `is_data`. `is_quiet` omits the warnings that only repeat a unit's row.
     """
-    if _ACTION_COMMAND in environ:
-        received = with_workflow_fixes(replace(report, diagnostics=tuple(received)), environ).diagnostics
-        report = with_workflow_fixes(report, environ)
     for target in targets:
         report = _write_target(report, target, environ, public_variables, secrets)
-    shown = quieted(report) if is_quiet else report
+    shown = _worded(report, environ, is_quiet=is_quiet)
+    report = _worded(report, environ, is_quiet=False)
+    received = _worded(Report(report.kind, diagnostics=tuple(received)), environ, is_quiet=False).diagnostics
     if secrets:
         from nyl.report.runner_values import without_secrets
 
@@ -161,7 +159,8 @@ def emit(
             unwritable: tuple[Diagnostic, ...] = ()
         except NylError as error:
             unwritable = error.diagnostics
-    problems = list(map(_for_display, worded_diagnostics(shown, (*shown.all_diagnostics, *received, *unwritable))))
+    worded = worded_diagnostics(shown, (*shown.all_diagnostics, *received, *unwritable))
+    problems = [replace(each, severity=displayed_severity(each)) for each in worded]
     with formatting_for(sys.stderr, variables):
         messages = diagnostics_text(problems, qualified=qualified)
     if messages:
@@ -314,13 +313,24 @@ def section_file(markdown: Path, environment: str) -> Path:
     return markdown.with_name(f"{markdown.stem}-{environment}{markdown.suffix}")
 
 
+def _worded(report: Report, environ: Mapping[str, str], *, is_quiet: bool) -> Report:
+    """Word a report's diagnostics for their reader. Merging them needs their commands, so workflows come last."""
+    if is_quiet:
+        from nyl.report.quiet import quieted
+
+        report = quieted(report)
+    return with_workflow_fixes(report, environ) if _ACTION_COMMAND in environ else report
+
+
 def _write_target(
     report: Report, target: Target, environ: Mapping[str, str], public: Sequence[str], secrets: Collection[str]
 ) -> Report:
     """Write a report file and return the report, with a diagnostic added on failure."""
     from nyl.report.runner_values import without_runner_values
 
-    published = without_runner_values(report, environ, public, secrets, keeps_outputs=target.form is TargetForm.JSON)
+    is_json = target.form is TargetForm.JSON
+    worded = _worded(report, environ, is_quiet=not is_json)
+    published = without_runner_values(worded, environ, public, secrets, keeps_outputs=is_json)
     try:
         _write_file(target.path, _target_chunks(published, target.form, environ))
         # The Action comments on each pruned preview's pull request.
@@ -360,12 +370,6 @@ def _unwritable(target: Target, reason: str) -> NylError:
         f"The report file {target.path} cannot be written: {reason}.",
         "pass --report a file in an existing, writable directory",
     )
-
-
-def _for_display(diagnostic: Diagnostic) -> Diagnostic:
-    """Label a failed unit as an error. Reports keep it a warning, because the unit's result sets the exit code."""
-    is_failure = diagnostic.code in (Code.UNIT_FAILED, Code.POLICY_DENIED)
-    return replace(diagnostic, severity=Severity.ERROR) if is_failure else diagnostic
 
 
 def _internal(error: BaseException) -> Diagnostic:

@@ -67,6 +67,8 @@ class Action(StrEnum):
 
 LEFT_OWNERSHIP_SET = Phrase("left the ownership set")
 """A part of a warning, which reports for people replace with the unit's `LeavingReason`."""
+ALLOW_TEARDOWN = Phrase("--allow-teardown", in_workflow="an approval")
+"""What a removed unit's teardown waits for."""
 
 
 class LeavingReason(StrEnum):

@@ -7,7 +7,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent, dependents_of
-from nyl.engine.model.results import LEFT_OWNERSHIP_SET, Leaving, LeavingEffect
+from nyl.engine.model.results import ALLOW_TEARDOWN, LEFT_OWNERSHIP_SET, Leaving, LeavingEffect
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.attempts import attempts_of, is_unproven, why_unproven
@@ -26,6 +26,7 @@ from nyl.project.units import SCRIPT_KIND, DeletionPolicy
 from nyl.state.model.documents import DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, FailureCategory
 
+_IT = Phrase("it", for_several="them")
 _WAITS = {
     TeardownStatus.UNPERMITTED: Code.TEARDOWN_PENDING,
     TeardownStatus.UNREQUESTED: Code.TEARDOWN_PENDING,
@@ -272,28 +273,27 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
 
 def _unpermitted(document: DesiredUnit, stop: Stop, run: CommandLine, *, is_rolled_back: bool) -> tuple[str, str]:
     environment, unit = document.unit.environment, document.unit.name
-    tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear it down")
+    tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear ", _IT, " down")
     if _changed_kind(document):  # the new kind often manages the same resources, so the teardown comes last
         why = Phrase("changed its kind")
         fix = Sentence("restore its former kind to keep it, ", _forget(environment, unit), ", or ", tear_down)
     else:
         why = LEFT_OWNERSHIP_SET
-        keep = "commit `deletionPolicy: Retain` for it" if is_rolled_back else "restore it in source"
-        fix = Sentence(tear_down, f", {keep} to keep it, or ", _forget(environment, unit))
-    option = Phrase("--allow-teardown", in_workflow="an approval")
+        keep = ("commit `deletionPolicy: Retain` for ", _IT) if is_rolled_back else ("restore ", _IT, " in source")
+        fix = Sentence(tear_down, ", ", *keep, " to keep ", _IT, ", or ", _forget(environment, unit))
     waits = Sentence(f"unit {unit} of {environment} ", why, "; its teardown waits for ")
-    return Sentence(waits, option, stop.text and ", and ", stop.text), fix
+    return Sentence(waits, ALLOW_TEARDOWN, stop.text and ", and ", stop.text), fix
 
 
 def _forget(environment: str, unit: str) -> str:
-    return Sentence("let it go without a teardown with ", command("state forget", environment, unit=unit))
+    let_go = Phrase("let it go without a teardown with ", for_several="let one go without a teardown, as in ")
+    return Sentence(let_go, command("state forget", environment, unit=unit))
 
 
 def _unrequested(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
     environment = document.unit.environment
     unit = document.unit.name
-    option = Phrase("--allow-teardown", in_workflow="an approval")
-    skipped = Sentence(f"unit {unit} of {environment} is not torn down, even with ", option, ", because ")
+    skipped = Sentence(f"unit {unit} of {environment} is not torn down, even with ", ALLOW_TEARDOWN, ", because ")
     tear_down = command("teardown", environment, unit=unit)
     if stop.cause is Cause.SHARED_RESOURCES:
         twin = deletions.ledger.look_alikes.get(unit)

@@ -36,7 +36,7 @@ from nyl.engine.model.results import (
     UnitReport,
     UnitState,
 )
-from nyl.engine.model.stops import END_EXCLUSION
+from nyl.engine.model.stops import END_EXCLUSION, Cause
 from nyl.engine.rules.attestations import driver_retest_commands
 from nyl.report.facts import SHORT_ID_LENGTH, commit_title, pending_state, person, state_word
 from nyl.report.quiet import quieted
@@ -342,6 +342,7 @@ def _remaining_work(section: EnvironmentReport) -> Iterator[Item]:
     name, explained = section.environment, {diagnostic.unit for diagnostic in section.diagnostics}
     reconcile = Sentence("review ", command("plan", name), ", then run ", command("reconcile", name))
     explained.update(unit.unit for unit in section.units if unit.wait is not None)
+    explained.update(unit.unit for unit in section.units if unit.cause is Cause.TEARDOWN_NOT_ALLOWED)  # one warning
     ready = (unit for unit in section.units if unit.verdict is UnitState.READY and unit.unit not in explained)
     if unevaluated := [unit.unit for unit in ready if unit.receipt == "current"]:
         explained.update(unevaluated)

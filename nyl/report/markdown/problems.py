@@ -1,5 +1,6 @@
 """Markdown blocks for errors, warnings and promotions."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 
@@ -13,7 +14,7 @@ from nyl.report.markdown.escape import clipped, code, fence, prose, table
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.workflow_hints import Workflow
 from nyl.report.promotions import Record, Table, evidence_table, promotion_diff, promotion_facts, status_table
-from nyl.report.reasons import is_removed_environment, merged_warnings, reworded
+from nyl.report.reasons import displayed_severity, is_removed_environment, merged_warnings, reworded
 
 _ENVIRONMENT_CHANGES = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING})
 _SHOWN_SEPARATELY = _ENVIRONMENT_CHANGES | {Code.PLAN_UNITS_LEAVING}
@@ -21,7 +22,7 @@ _SHOWN_SEPARATELY = _ENVIRONMENT_CHANGES | {Code.PLAN_UNITS_LEAVING}
 _LONGEST = 2_000
 _FAILURES = frozenset(
     {Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED, Code.VERIFY_CHECK, Code.UNIT_HELD}
-    | {Code.ATTESTATION_FAILED, Code.DEPENDENCY_UNKNOWN, Code.PREVIEW_SHARED}
+    | {Code.ATTESTATION_FAILED, Code.DEPENDENCY_UNKNOWN, Code.PREVIEW_SHARED, Code.UNIT_MOVED}
 )
 """Warnings whose fix is the reader's next step."""
 
@@ -58,7 +59,7 @@ def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
 
 
 def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
-    """Return a list of warnings, if any. It is collapsed unless one of them needs the reader's action."""
+    """Return a list of failed units and warnings, if any. It is collapsed unless one needs the reader's action."""
     warnings = [
         diagnostic
         for diagnostic in merged_warnings(_with_severity(diagnostics, Severity.WARNING))
@@ -67,8 +68,10 @@ def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     if not warnings:
         return None
     has_failure = any(warning.code in _FAILURES for warning in warnings)
-    items = "\n".join(_item(warning) for warning in warnings)
-    text = folded(counted(len(warnings), "warning"), items, is_open=has_failure)
+    warnings.sort(key=lambda warning: displayed_severity(warning) is not Severity.ERROR)
+    counts = Counter(map(displayed_severity, warnings))
+    title = " and ".join(counted(count, severity.value) for severity, count in counts.items())
+    text = folded(title, "\n".join(map(_item, warnings)), is_open=has_failure)
     return Block(Rank.WARNINGS, lambda: text, Part.WARNINGS, len(warnings))
 
 

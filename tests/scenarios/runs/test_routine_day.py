@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from typing import Any
 
 import pytest
 
@@ -47,6 +48,30 @@ def test_a_removal_warns_only_while_its_teardown_waits(world: World) -> None:
     done = shown(world, "reconcile -e dev --allow-teardown")
     assert done.count("its resources were kept") == 2
     assert "[!CAUTION]" not in done
+
+
+def test_several_removals_share_one_warning_whose_command_tears_all_down(world: World) -> None:
+    world.environment().unit("image").unit("db", teardown=["echo", "db"], approval="manual")
+    world.unit("web", teardown=["echo", "web"], dependsOn=["image"]).initialise().reconcile("--approve", "db")
+    world.remove("units/image.yaml").remove("units/db.yaml").remove("units/web.yaml").commit()
+    command = "reconcile -e dev --allow-teardown --approve db"
+    for each in ("status", "reconcile"):
+        text = " ".join(shown(world, f"{each} -e dev", "NYL-TEARDOWN-PENDING", exits=2).split())
+        assert "2 units of dev are no longer declared" in text
+        assert f"`nyl {command}` to tear them down" in text
+    assert world.nyl("status", "-e", "dev", exits=2).stderr.count("NYL-TEARDOWN-PENDING") == 3
+    shown(world, command)
+
+
+def test_a_rename_without_moved_from_shows_its_fix_once(world: World) -> None:
+    spec: dict[str, Any] = {"teardown": ["true"], "claims": ["postgres/shop"]}
+    world.environment().unit("db", **spec).initialise().reconcile()
+    world.remove("units/db.yaml").unit("database", **spec).commit()
+    piped = world.nyl("reconcile", "-e", "dev", f"--report=markdown:{world.tmp / 'comment'}", exits=3).stderr
+    world.nyl("status", "-e", "dev", f"--report=html:{world.tmp / 'page'}", exits=3)
+    comment, page = ((world.tmp / name).read_text("utf-8") for name in ("comment", "page"))
+    assert [text.count("movedFrom: db") for text in (piped, comment, page)] == [1, 1, 1]
+    assert "<summary>1 error and 3 warnings</summary>" in comment
 
 
 def test_opening_and_closing_a_preview_show_no_warning(world: World) -> None:
