@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.structs import replace
 from nyl.core.text import suggest
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.model.resources import ArgoCDInstance, Cluster, DeploymentTarget, Destination, GroupDocument
@@ -58,6 +59,30 @@ class EffectiveTarget(Struct, frozen=True, dict=True):
         return Templates(self.context, values=VALUES_PLACE, names=NAMES)
 
 
+class SharedContext(Struct, frozen=True):
+    """Two Clusters that count as one only because of their context, whose name need not be unique."""
+
+    one: Cluster
+    other: Cluster
+
+    @classmethod
+    def of(cls, one: Cluster, other: Cluster) -> "SharedContext | None":
+        """Return None if the Clusters differ, or if their name or server shows that they are the same."""
+        return cls(one, other) if is_same_cluster(one, other) and not is_same_server(one, other) else None
+
+    def explain(self, found: Diagnostic) -> Diagnostic:
+        """Add the assumption to a diagnostic that depends on it, and offer to correct it before any other fix."""
+        message = (
+            f"{found.message} nyl assumes that Clusters {self.one.name} and {self.other.name} are the same cluster, "
+            f"because both have `live.context: {self.one.context}`."
+        )
+        fix = (
+            f"if they are different clusters, rename the context in Cluster {self.one.name} ({self.one.location}) and "
+            f"in your kubeconfig; otherwise {found.fix}"
+        )
+        return replace(found, message=message, fix=fix)
+
+
 class ClusterRoute(Struct, frozen=True):
     """How a target reaches its cluster: the destination, and the Argo CD that resolves it."""
 
@@ -85,6 +110,20 @@ class ClusterRoute(Struct, frozen=True):
                 return False
         return is_same_cluster(self._reached, other._reached)
 
+    def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
+        """Return the context, if `shares_argocd` holds only because of it."""
+        return SharedContext.of(self.argocd_cluster, other.argocd_cluster)
+
+    def cluster_assumption(self, other: "ClusterRoute") -> SharedContext | None:
+        """Return the context, if `shares_cluster` holds only because of it."""
+        if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
+            return None
+        return SharedContext.of(self._reached, other._reached) or self.argocd_assumption(other)
+
+    @property
+    def _without_contexts(self) -> "ClusterRoute":
+        return ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
+
     @property
     def _reached(self) -> Cluster:
         is_in_cluster = _registered_name(self.cluster.destination) == _IN_CLUSTER
@@ -100,6 +139,11 @@ def is_same_cluster(one: Cluster, other: Cluster) -> bool:
     if first is not None and second is not None:
         return first == second
     return one.context is not None and one.context == other.context
+
+
+def is_same_server(one: Cluster, other: Cluster) -> bool:
+    """Like `is_same_cluster`, but a context is no evidence."""
+    return is_same_cluster(replace(one, context=None), other)
 
 
 def routed_targets(declarations: Declarations) -> Iterator[tuple[EffectiveTarget, ClusterRoute]]:

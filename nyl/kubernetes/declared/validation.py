@@ -3,12 +3,13 @@
 Only ApplicationGroup specs are rendered. Remotes and binding sources are not read.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import combinations
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems
+from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.git.config import shared_url
 from nyl.kubernetes.catalog.applications import ApplicationNames, CatalogContext, app_project, application, catalog_name
@@ -16,12 +17,18 @@ from nyl.kubernetes.catalog.overrides import permission_warnings
 from nyl.kubernetes.declared.declarations import Declarations, collect_declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease, empty_groups, empty_selector, group_releases
 from nyl.kubernetes.declared.groups import render_groups
-from nyl.kubernetes.declared.targets import EffectiveTarget, effective_target, is_same_cluster, overlapping_targets
+from nyl.kubernetes.declared.targets import (
+    EffectiveTarget,
+    SharedContext,
+    effective_target,
+    is_same_server,
+    overlapping_targets,
+)
 from nyl.kubernetes.inputs.bindings import BindingContext
 from nyl.kubernetes.inputs.checks import check_statically
 from nyl.kubernetes.model.layout import release_folder
 from nyl.kubernetes.model.manifests import Manifest
-from nyl.kubernetes.model.resources import ApplicationGroup, DeploymentTarget, ReleaseAddress
+from nyl.kubernetes.model.resources import ApplicationGroup, Cluster, DeploymentTarget, ReleaseAddress
 from nyl.project.files.trees import WholeTree
 from nyl.project.loading.discovery import Project
 
@@ -57,9 +64,41 @@ def kubernetes_problems(project: Project, own_url: str | None, tree: WholeTree |
     for error in overlapping_targets(declarations.targets.values(), own_url):
         problems.add(error)
     applications = [app for target in declarations.targets.values() for app in check.target(target)]
-    for error in (*application_name_conflicts(applications), *conflicting_projects(check.projects)):
+    catalogs = _Catalogs(applications, check.projects, list(declarations.clusters.values()))
+    conflicts = catalogs.errors()
+    for error in conflicts:
         problems.add(error)
-    return (*problems.diagnostics, *dict.fromkeys(check.warnings))
+    warnings = () if conflicts else catalogs.warnings()
+    return (*problems.diagnostics, *dict.fromkeys(check.warnings), *warnings)
+
+
+class _Catalogs(Struct, frozen=True):
+    """The Applications and AppProjects of all targets, which must be unique within an Argo CD."""
+
+    applications: Sequence[NamedApplication]
+    projects: Sequence[TargetProject]
+    clusters: Sequence[Cluster]
+
+    def errors(self) -> list[NylError]:
+        """Return the conflicts among Clusters with the same name or server."""
+        return self._conflicts({cluster.name: self._first_name(cluster) for cluster in self.clusters})
+
+    def warnings(self) -> Iterator[Diagnostic]:
+        """Yield the first conflict of each two Clusters that only have the same context."""
+        for one, other in combinations(self.clusters, 2):
+            context = SharedContext.of(other, one)
+            if context and (conflicts := self._conflicts({one.name: one.name, other.name: one.name})):
+                yield context.explain(replace(conflicts[0].diagnostic, severity=Severity.WARNING))
+
+    def _first_name(self, cluster: Cluster) -> str:
+        return next(other.name for other in self.clusters if is_same_server(other, cluster))
+
+    def _conflicts(self, names: Mapping[str, str]) -> list[NylError]:
+        """Compare the catalogs in the Clusters that `names` maps to the same name."""
+        applications = (replace(app, cluster=names[app.cluster]) for app in self.applications if app.cluster in names)
+        included = (project for project in self.projects if project.argocd_cluster in names)
+        projects = (replace(project, argocd_cluster=names[project.argocd_cluster]) for project in included)
+        return [*application_name_conflicts(applications), *conflicting_projects(projects)]
 
 
 class _Validation:
@@ -94,19 +133,11 @@ class _Validation:
             # After an earlier error, valid bindings could be misreported as unknown.
             self._check_bindings(effective, groups, releases)
         enabled = (group for group in groups.values() if group.enabled)
-        cluster = self._first_name(effective.argocd_cluster)
-        projects = target_projects(self._declarations, effective, enabled, self._own_url, self._problems)
-        self.projects += [replace(project, argocd_cluster=cluster) for project in projects]
-        applications = named_applications(effective, releases.values(), self._problems)
-        named = [replace(each, cluster=cluster) for each in applications]
+        self.projects += target_projects(self._declarations, effective, enabled, self._own_url, self._problems)
+        named = list(named_applications(effective, releases.values(), self._problems))
         if len(self._problems) == before:
             self._check_permissions(effective, releases.values())
         return named
-
-    def _first_name(self, cluster: str) -> str:
-        """Return the name of the first Cluster that describes the same cluster."""
-        clusters = self._declarations.clusters
-        return next(name for name, other in clusters.items() if is_same_cluster(other, clusters[cluster]))
 
     def _check_permissions(self, target: EffectiveTarget, releases: Iterable[GroupRelease]) -> None:
         """Check sources and destinations. Kinds are known only after rendering."""
@@ -179,7 +210,8 @@ def application_name_conflicts(applications: Iterable[NamedApplication]) -> Iter
                 f"{known.owner} ({known.location}) in Cluster {app.cluster}.",
                 "set a unique `spec.applicationNameTemplate` in the ApplicationGroup, such as `{{ "
                 "target.metadata.name }}-{{ release.name }}`; targets that deploy the same Release to one cluster "
-                "also need their own `spec.destinationNamespace`",
+                "also need their own `spec.destinationNamespace`; if the group is already deployed, first publish "
+                "`applicationDeletionPolicy: Orphan`, or Argo CD deletes its volumes and Namespaces",
                 location=app.location,
             )
 

@@ -17,7 +17,13 @@ from nyl.kubernetes.catalog.applications import ApplicationNames, catalog_name
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.declared.session import RenderSession
-from nyl.kubernetes.declared.targets import ClusterRoute, EffectiveTarget, is_same_cluster, routed_targets
+from nyl.kubernetes.declared.targets import (
+    ClusterRoute,
+    EffectiveTarget,
+    SharedContext,
+    is_same_cluster,
+    routed_targets,
+)
 from nyl.kubernetes.inputs.reading import InputSource
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import UNKNOWN
@@ -133,6 +139,10 @@ class Neighbour:
     declarations: Declarations
     shares_cluster: bool
     shares_argocd: bool
+    cluster_assumption: SharedContext | None
+    """The context, if it is the only reason for `shares_cluster`."""
+    argocd_assumption: SharedContext | None
+    """The context, if it is the only reason for `shares_argocd`."""
 
     @property
     def name(self) -> str:
@@ -189,7 +199,8 @@ def find_neighbours(
         shares_argocd = route.shares_argocd(other_route)
         if other.name != name and (shares_cluster or shares_argocd):
             declared = DeclaredTarget(other, open_session, open_publication)
-            yield Neighbour(declared, declarations, shares_cluster, shares_argocd)
+            assumptions = route.cluster_assumption(other_route), route.argocd_assumption(other_route)
+            yield Neighbour(declared, declarations, shares_cluster, shares_argocd, *assumptions)
 
 
 def was_for_another_cluster(index: Index, cluster: Cluster, declarations: Declarations) -> bool:

@@ -2,12 +2,15 @@
 
 The target that published an object first keeps it, and another target cannot add it. If the first target no longer
 declares the object, it is moving. Namespaces may be shared, but not deleted while another target uses them.
+
+Two Clusters with the same kubeconfig context may still be different clusters. If their targets already deploy the same
+Application or object, further additions are therefore warnings. Deletions remain errors, because they cannot be undone.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
-from itertools import combinations
+from itertools import combinations, islice
 
 from msgspec import Struct
 
@@ -17,18 +20,22 @@ from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.catalog.applications import ANNOTATION
 from nyl.kubernetes.declared.declarations import Declarations
-from nyl.kubernetes.declared.targets import ClusterRoute
+from nyl.kubernetes.declared.targets import ClusterRoute, SharedContext
 from nyl.kubernetes.model.layout import ObjectKey
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbours import NO_FILES, DeclaredTarget, Neighbour, was_for_another_cluster
 from nyl.kubernetes.publication.publish import update_warnings
-from nyl.kubernetes.publication.removals import is_lost, move_warnings, namespace_errors
+from nyl.kubernetes.publication.removals import OtherUsers, is_lost, move_warnings, namespace_errors
 from nyl.kubernetes.publication.tree_update import TreeUpdate
 
 _KEEP = f"`{ANNOTATION}: Prune=false,Delete=false`"
 _ORPHAN = "`applicationDeletionPolicy: Orphan`"
+_KEEP_VOLUMES = (
+    f"; if the group is already deployed, first publish the annotation {_KEEP} on its volumes and "
+    "`namespace.policy: Retain`, because Argo CD deletes what its Releases leave in their old namespace"
+)
 
 
 class _Conflict(Enum):
@@ -71,9 +78,12 @@ def checked_update(
     is_new_here = changes_cluster or _is_redirected(old, new)
     comparison = _Comparison(tree, NO_FILES if is_new_here else old, new, neighbours)
     found = list(comparison.diagnostics())
-    conflicts = (_error(each) for each in found if each.severity is Severity.ERROR)
-    losses = (*namespace_errors(old, new, comparison.other_users), *conflicts)
-    warnings = update_warnings(tree, published, update, declarations, comparison.other_users)
+    kept = comparison.old.objects.keys()
+    in_use = _with_users(
+        lambda users: [each.diagnostic for each in namespace_errors(old, new, users)], neighbours, kept
+    )
+    losses = tuple(_error(each) for each in (*in_use, *found) if each.severity is Severity.ERROR)
+    warnings = _with_users(partial(update_warnings, tree, published, update, declarations), neighbours, kept)
     warnings += [each for each in found if each.severity is Severity.WARNING]
     return CheckedUpdate(replace(update, losses=losses), warnings)
 
@@ -87,7 +97,7 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
         for key, found in leaving.items():
             if key.defined_namespace is None and (taker := _taker(neighbour, key, found.application)):
                 takers[key] = neighbour.describe(taker)
-        yield from _moves(old, takers, new.applications, namespaces)
+        yield from _explained(_moves(old, takers, new.applications, namespaces), neighbour.cluster_assumption)
 
 
 class _Comparison(Struct, frozen=True):
@@ -104,15 +114,26 @@ class _Comparison(Struct, frozen=True):
             if neighbour.read_error is not None:
                 yield _unread_warning(neighbour, neighbour.read_error)
             if neighbour.shares_argocd:
-                yield from self._shared_applications(neighbour)
+                yield from self._judged(self._shared_applications(neighbour), neighbour, neighbour.argocd_assumption)
             if neighbour.shares_cluster:
-                yield from self._shared_objects(neighbour)
-                yield from self._arrivals(neighbour)
+                yield from self._judged(self._shared_objects(neighbour), neighbour, neighbour.cluster_assumption)
+                yield from _explained(self._arrivals(neighbour), neighbour.cluster_assumption)
         yield from departure_warnings(self.old, self.new, self.neighbours)
 
-    def other_users(self, namespace: str) -> list[str]:
-        """Describe the neighbours' Applications in a namespace, except those that only take over objects."""
-        return _users(self.neighbours, namespace, self.old.objects.keys())
+    def _judged(
+        self, conflicts: Iterable[Diagnostic], neighbour: Neighbour, assumption: SharedContext | None
+    ) -> Iterable[Diagnostic]:
+        """Reduce the conflicts to one warning if the targets may be in different clusters and already overlap."""
+        if assumption is not None and self._already_overlaps(neighbour):
+            conflicts = _first_as_warning(conflicts)
+        return _explained(conflicts, assumption)
+
+    def _already_overlaps(self, neighbour: Neighbour) -> bool:
+        """Check whether both targets have published an Application or object that is not just moving."""
+        rivals = (rival for file, rival in neighbour.files.applications.items() if file in self.old.paths)
+        if any(_keeps_application(neighbour, rival) for rival in rivals if rival.file in self.new.paths):
+            return True
+        return any(self._conflict(neighbour, key) is _Conflict.LIVE for key in self._named_objects())
 
     def _arrivals(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         """Warn about objects that join this tree before the neighbour has published their removal."""
@@ -150,6 +171,8 @@ class _Comparison(Struct, frozen=True):
             fix = f"set `spec.catalogApplication.name: {name}-catalog` in DeploymentTarget {name}"
         elif conflict is _Conflict.LIVE:
             fix = f"publish {_ORPHAN} in both targets and wait until Argo CD has synced it, then {fix}"
+        elif self.old.children:
+            fix += f"; if the group is already deployed, first publish {_ORPHAN}, or Argo CD deletes its volumes"
         return Diagnostic(
             Code.APPLICATION_TAKEN,
             f"{location}: DeploymentTarget {name} defines Application {application}, which DeploymentTarget "
@@ -169,15 +192,24 @@ class _Comparison(Struct, frozen=True):
         name = self.tree.target.name
         for (application, conflict), objects in conflicts.items():
             rival = neighbour.describe(_taker(neighbour, next(iter(objects)), application))
-            fix = _separation(objects, name, application.destination_namespace, "its ApplicationGroup")
+            fix = self._object_fix(objects, application, conflict)
             if conflict is _Conflict.ADDED:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
-            elif conflict is _Conflict.LIVE:
-                fix = (
-                    f"publish the annotation {_KEEP} on these objects, and `namespace.policy: Retain` in their group, "
-                    f"in both targets; when Argo CD has synced that change, {fix}"
-                )
             yield _object_conflict(objects, name, f"Application {rival}", fix, conflict.severity)
+
+    def _object_fix(self, objects: Collection[ObjectKey], application: TreeApplication, conflict: _Conflict) -> str:
+        name = self.tree.target.name
+        namespace = application.destination_namespace
+        if conflict is _Conflict.LIVE:
+            return (
+                f"publish the annotation {_KEEP} on these objects and the group's volumes, and `namespace.policy: "
+                "Retain` in the group, in both targets; when Argo CD has synced that change, "
+                + _separation(objects, name, namespace, "its ApplicationGroup")
+            )
+        # Another namespace would also move the objects that the Application has deployed.
+        if application.file in self.old.paths:
+            return _exclusion("each of these objects", name)
+        return _separation(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
 
     def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
         is_added = key not in self.old.objects
@@ -196,53 +228,95 @@ def declared_conflicts(targets: Sequence[tuple[DeclaredTarget, ClusterRoute]]) -
     for (first, first_route), (second, second_route) in combinations(targets, 2):
         if not first_route.shares_cluster(second_route):
             continue
-        conflicts: dict[str, dict[ObjectKey, FileFacts]] = {}
-        for key, found in second.objects.items():
-            if key in first.objects and _is_exclusive(key, found.facts):
-                conflicts.setdefault(str(found.release.address), {})[key] = found.facts
-        for objects in conflicts.values():
-            key = next(iter(objects))
-            release = second.objects[key].release
-            rival = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
-            group = f"ApplicationGroup {release.group.name} ({release.group.location})"
-            name = second.target.name
-            fix = _separation(objects, name, release.destination or "", group)
-            fix += f"; if only {name} is deployed so far, change {first.target.name} instead"
-            yield _object_conflict(objects, name, rival, fix, Severity.ERROR)
+        conflicts = _declared_by_both(first, second)
+        # Whether the targets already overlap is in their published trees, which may not have been fetched.
+        if assumption := second_route.cluster_assumption(first_route):
+            conflicts = map(assumption.explain, _first_as_warning(conflicts))
+        yield from conflicts
+
+
+def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator[Diagnostic]:
+    conflicts: dict[str, dict[ObjectKey, FileFacts]] = {}
+    for key, found in second.objects.items():
+        if key in first.objects and _is_exclusive(key, found.facts):
+            conflicts.setdefault(str(found.release.address), {})[key] = found.facts
+    for objects in conflicts.values():
+        key = next(iter(objects))
+        release = second.objects[key].release
+        rival = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
+        group = f"ApplicationGroup {release.group.name} ({release.group.location})"
+        name = second.target.name
+        fix = _separation(objects, name, release.destination or "", group, _KEEP_VOLUMES)
+        fix += f"; if only {name} is deployed so far, change {first.target.name} instead"
+        yield _object_conflict(objects, name, rival, fix, Severity.ERROR)
 
 
 def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    # A teardown finishes only after every confirmation, including that of a shared Namespace.
-    yield from namespace_errors(files, NO_FILES, partial(_users, neighbours), is_confirmed=True)
+    found = _with_users(partial(_deleted_namespaces, files), neighbours)
     for neighbour in neighbours:
-        for application in files.children if neighbour.shares_argocd else ():
-            if application.cascades and application.file in neighbour.files.paths:
-                yield NylError(
-                    Code.APPLICATION_TAKEN,
-                    f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
-                    "that target's objects.",
-                    f"publish {_ORPHAN} in its ApplicationGroup, then tear down with --allow-incomplete",
-                )
-        if neighbour.shares_cluster and (lost := _deleted_objects(files, neighbour)):
-            yield NylError(
-                Code.OBJECT_TAKEN,
-                f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
-                f"deploys: {enumerated(lost)}.",
-                f"publish the annotation {_KEEP} on these objects, and wait until Argo CD has synced that change",
+        if neighbour.shares_argocd:
+            found += _explained(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
+        if neighbour.shares_cluster:
+            found += _explained(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
+    yield from map(_error, found)
+
+
+def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    # A teardown finishes only after every confirmation, including that of a shared Namespace.
+    return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
+
+
+def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
+    for application in files.children:
+        if application.cascades and application.file in neighbour.files.paths:
+            yield Diagnostic(
+                Code.APPLICATION_TAKEN,
+                f"DeploymentTarget {neighbour.name} also has Application {application}, so deleting it can delete "
+                "that target's objects.",
+                f"publish {_ORPHAN} in its ApplicationGroup, then tear down with --allow-incomplete",
             )
 
 
-def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> list[str]:
+def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
     keys = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
     owners = {files.objects[key].path: files.objects[key].application for key in keys}
     deleted = (found for path, found in files.manifests(owners).items() if is_deleted_with(owners[path], found))
-    return [str(found.identity) for found in deleted if not found.identity.is_generated]
+    if lost := [str(found.identity) for found in deleted if not found.identity.is_generated]:
+        yield Diagnostic(
+            Code.OBJECT_TAKEN,
+            f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
+            f"deploys: {enumerated(lost)}.",
+            f"publish the annotation {_KEEP} on these objects, and wait until Argo CD has synced that change",
+        )
 
 
-def _users(neighbours: Iterable[Neighbour], namespace: str, ignored: Collection[ObjectKey] = ()) -> list[str]:
+def _explained(found: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
+    return map(assumption.explain, found) if assumption else found
+
+
+def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
+    """Keep one example, because every Release conflicts if the clusters are different."""
+    return (replace(first, severity=Severity.WARNING) for first in islice(conflicts, 1))
+
+
+def _with_users(
+    check: Callable[[OtherUsers], list[Diagnostic]],
+    neighbours: Sequence[Neighbour],
+    ignored: Collection[ObjectKey] = (),
+) -> list[Diagnostic]:
+    """Run a check that depends on who else uses a namespace, and explain the results that rest on an assumption."""
+    found = check(partial(_users, neighbours, ignored))
+    assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
+    if not found or assumption is None:
+        return found
+    certain = check(partial(_users, [each for each in neighbours if not each.cluster_assumption], ignored))
+    return [each if each in certain else assumption.explain(each) for each in found]
+
+
+def _users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
     """Describe the neighbours' Applications that have objects in a namespace, other than the `ignored` ones."""
     users = set()
     for neighbour in (each for each in neighbours if each.shares_cluster):
@@ -328,18 +402,22 @@ def _error(diagnostic: Diagnostic) -> NylError:
     return NylError(diagnostic.code, diagnostic.message, diagnostic.fix, location=diagnostic.location)
 
 
-def _separation(objects: Collection[ObjectKey], target: str, namespace: str, group: str) -> str:
-    """Describe the edits that give a target separate objects and leave the other targets unchanged."""
+def _separation(objects: Collection[ObjectKey], target: str, namespace: str, group: str, caution: str = "") -> str:
+    """Describe the edits that give a target separate objects. `caution` follows a change of the group's namespace."""
     steps = []
+    if any(key.namespace != namespace for key in objects):
+        steps.append(_exclusion(f"each object outside the namespace {namespace}", target))
     if any(key.namespace == namespace for key in objects):
         value = f"{{{{ '{target}-{namespace}' if target.metadata.name == '{target}' else '{namespace}' }}}}"
-        steps.append(f'set `destinationNamespace: "{value}"` in the spec of {group}')
-    if any(key.namespace != namespace for key in objects):
-        steps.append(
-            f"enclose each object outside the namespace {namespace} in `{{% if target.metadata.name != '{target}' %}}` "
-            f"and `{{% endif %}}`, or give it another name in {target}"
-        )
+        steps.append(f'set `destinationNamespace: "{value}"` in the spec of {group}{caution}')
     return ", and ".join(steps)
+
+
+def _exclusion(objects: str, target: str) -> str:
+    return (
+        f"enclose {objects} in `{{% if target.metadata.name != '{target}' %}}` and `{{% endif %}}`, or give it another "
+        f"name in {target}"
+    )
 
 
 def _object_conflict(

@@ -25,7 +25,7 @@ def abandon_teardown(world):
 
 def test_a_copied_target_is_rejected_until_it_follows_the_fixes(shared, world):
     shared.group("shop")
-    assert set(world.report("validate", exits=1).codes) == {"NYL-APPLICATION-TAKEN", TAKEN}
+    assert set(world.report("validate").codes) == {"NYL-APPLICATION-TAKEN", TAKEN}
     assert set(shared.publish("prod").codes) == {"NYL-APPLICATION-TAKEN", TAKEN}
 
     rejected = shared.publish("staging", exits=1)
@@ -41,6 +41,45 @@ def test_a_copied_target_is_rejected_until_it_follows_the_fixes(shared, world):
 def test_clusters_with_their_own_argocd_may_have_the_same_objects(shared, world):
     shared.group("shop").target("staging", "other")
     assert not [*world.report("validate").codes, *shared.publish("prod").codes, *shared.publish("staging").codes]
+
+
+def test_targets_with_one_cluster_resource_are_invalid(shared, world):
+    shared.group("shop").target("staging", "other", clusterRef={"name": "prod"})
+    assert world.report("validate", exits=1).codes == {"NYL-APPLICATION-TAKEN", TAKEN}
+
+
+def test_clusters_with_one_context_name_keep_publishing_once_they_overlap(shared, world):
+    shared.group("shop").target("staging", "other").publish("prod")
+    shared.publish("staging")
+    shared.target("staging", "shared").release("shop", "db", claim(), deployment())
+    for report in (shared.publish("staging"), shared.publish("prod"), world.report("validate")):
+        assert report.codes == {"NYL-APPLICATION-TAKEN", TAKEN}
+        assert all("both have `live.context: shared`" in found["message"] for found in report.diagnostics)
+        assert all(fix.startswith("if they are different clusters, rename") for fix in fixes(report).values())
+
+
+def test_the_fix_for_a_new_object_leaves_deployed_volumes_in_their_namespace(shared):
+    shared.group("shop", "prod").group("tools", "staging", namespace={"policy": "Retain"})
+    shared.release("shop", "db", deployment()).release("tools", "web", claim()).publish("prod")
+    shared.publish("staging")
+    rejected = shared.release("tools", "web", claim(), deployment()).publish("staging", exits=1)
+    assert "destinationNamespace" not in fixes(rejected)[TAKEN]
+
+
+def test_renaming_a_context_permits_the_teardown_of_a_separate_cluster(shared, world):
+    shared.group("shop").target("prod", "other")
+    world.initialise("prod", "staging").reconcile("-e", "prod", "-e", "staging")
+    shared.target("prod", "shared").release("shop", "db", claim(), deployment())
+    world.commit()
+    world.reconcile("-e", "prod", "-e", "staging")
+    teardown = ("teardown", "-e", "staging", "--unit", "kubernetes")
+    assert "rename the context in Cluster staging" in world.report(*teardown, exits=None).stdout
+
+    abandon_teardown(world)
+    shared.target("staging", "renamed")
+    world.commit()
+    world.reconcile("-e", "staging")
+    world.report(*teardown, exits=2)
 
 
 @pytest.mark.parametrize(("first", "second"), [("prod", "staging"), ("staging", "prod")])
@@ -89,7 +128,7 @@ def test_a_removal_keeps_a_namespace_that_another_target_uses(shared, policy, ex
     assert not [*shared.publish("prod").codes, *shared.publish("staging").codes]
     shared.group("tools", "staging", enabled=False)
     found = fixes(shared.publish("staging", exits=exits))
-    assert IN_USE in found
+    assert "rename the context" in found[IN_USE]
     assert "deletion-approved" not in str(found)
 
 
