@@ -266,6 +266,10 @@ def main() -> None:
     """Serves until the test process goes away."""
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     gc.disable()
+    if probes := os.environ.get("NYL_TEST_PROBES"):
+        from scripts.soaking.mutation.probes import Probes
+
+        Probes(Path(probes)).install()
     _import_everything()
     if Path(nyl.__file__).resolve().parents[1] == Path(__file__).resolve().parents[3]:
         # These shortcuts use internals of the working tree's nyl.

@@ -1,0 +1,37 @@
+"""The code that decides a teardown, a preview's removal, an approval or a promotion."""
+
+GUARDS: dict[str, str] = {
+    # Teardowns
+    "rules/teardown": "_waiting_reason _declared_again",
+    "rules/lifecycle": "",
+    "rules/twins": "",
+    "rules/declarations": "",
+    "rules/attempts": "why_unproven",
+    "rules/claims": "dropped_claims_warning _separate _rename",
+    "run/dependents": "dependents_fix",
+    "run/twins": "with_claims_hint moved_warning _moved_warning look_alike_warning",
+    "run/removal_checks": "_unreadable_error _unknown_policy_error",
+    "run/leaving": "leaving_warning with_source_fix",
+    "run/teardowns": "",
+    "run/claims": "claim_warnings",
+    "commands/teardown": "",
+    # The removal of previews
+    "previews/removal": "",
+    "rules/previews": "replaced_teardown_warning",
+    "run/preview_teardowns": "_warn",
+    # Approvals
+    "rules/approvals": "approve_option",
+    "rules/permissions": "",
+    "rules/reviewed_plan": "",
+    "run/approvals": "approval_warnings _no_effect_reason _no_effect_warning _approval_warning",
+    "run/reviews": "warnings",
+    # Promotions
+    "rules/versions": "",
+    "rules/attestations": "driver_retest_commands retest_step preview_retest rerun_advice describe_unmet unmet_remedy",
+    "promotion/decision": "_unconfirmed_rollback _no_evidence",
+    "promotion/states": "scope_label unsettled_reason _stored_problem _waiting_units",
+    "promotion/requirements": "describe_rejection retest_fix",
+    "promotion/stages": "",
+    "promotion/promote": "_rerun_warnings _skipped",
+}
+"""Modules of `nyl/engine`, each with its functions that only choose a message and are therefore left out."""
