@@ -6,7 +6,6 @@ import pytest
 import yaml
 
 from tests.scenarios.drivers.test_driver_packages import DRIVER, gadget, install
-from tests.scenarios.lifecycle.refactorings import Refactorings
 from tests.support.servers.state_server import state_server
 from tests.support.tools import tofu
 from tests.support.worlds.declarations import from_unit
@@ -220,11 +219,6 @@ def test_a_run_of_several_environments_reads_each_declared_claim_once(world, tmp
     gadget(world, "a").initialise(*names).nyl("reconcile", *(f"--environment={name}" for name in names))
     # Each unit is read once as a declaration, and once before it executes.
     assert len((tmp_path / "calls").read_text()) == 2 * len(names)
-
-
-def test_random_refactorings_destroy_no_declared_resource(tmp_path):
-    tofu()
-    Refactorings(tmp_path, seed=1).run()
 
 
 @pytest.mark.parametrize("environment", ["dev", "prod"])

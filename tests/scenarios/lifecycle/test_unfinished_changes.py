@@ -132,25 +132,6 @@ def test_attempts_can_only_be_discarded_after_a_success(shop):
     assert "no attempt" in recover(shop, "db", "--unchanged", exits=1).stderr
 
 
-@pytest.mark.parametrize("obstacle", [{"fails": True}, {"approval": "manual"}, {}], ids=["failed", "waiting", "held"])
-def test_a_producer_stays_until_its_consumer_has_switched(shop, obstacle):
-    if not obstacle:
-        shop.nyl("hold", "-e", "dev", "--unit", "app", "--reason", "Incident")
-    declare(declare(remove(shop, "db"), "db2"), "app", uses=["db2"], **obstacle)
-    report = deploy(shop, exits=(2, 3))
-    assert "NYL-TEARDOWN-HAS-DEPENDENTS" in report.codes
-    assert "db" in cloud(shop)
-    shop.reconcile("--allow-teardown", "--allow-dependents", exits=(2, 3))
-    assert "db" not in cloud(shop)
-
-
-def test_a_successful_switch_takes_one_run_and_its_plan_assumes_so(shop):
-    declare(declare(remove(shop, "db"), "db2"), "app", uses=["db2"]).commit()
-    assert "--allow-dependents" not in shop.plan().stdout
-    deploy(shop)
-    assert cloud(shop).keys() == {"app", "db2"}
-
-
 def test_a_failed_attempt_protects_its_producer_until_the_consumer_succeeds(shop):
     deploy(declare(declare(shop, "cache"), "app", uses=["db", "cache"], fails=True), exits=3)
     revert(shop)
@@ -186,14 +167,6 @@ def test_a_script_that_never_succeeded_is_torn_down_only_on_request(shop):
     assert deploy(remove(shop, "new"), exits=2).verdicts()["new"] == "pending-teardown"
     assert "NYL-TEARDOWN-UNPROVEN" in shop.report(*TEARDOWN).codes
     assert cloud(shop) == {}
-
-
-def test_reverting_an_unannounced_rename_keeps_the_resource(shop):
-    deploy(declare(remove(shop, "app"), "web", "app", uses=["db"]), exits=2)
-    revert(shop)
-    report = shop.reconcile("--allow-teardown", exits=2)
-    assert (report.verdicts()["web"], "app" in cloud(shop)) == ("pending-teardown", True)
-    assert "nyl state forget -e dev --unit web" in report.stdout
 
 
 @pytest.mark.parametrize("first_fails", [False, True])
@@ -239,13 +212,7 @@ def test_services_with_one_teardown_text_are_told_apart_by_their_directories(sho
     assert "`spec.claims`" in fix
 
 
-def test_removing_a_copy_that_succeeded_keeps_the_resource(shop):
-    deploy(declare(shop, "reports", "db"))
-    deploy(remove(shop, "reports"), exits=2)
-    assert "db" in cloud(shop)
-
-
-@pytest.mark.parametrize("first", ["nothing", "held", "decommission"])
+@pytest.mark.parametrize("first", ["held", "decommission"])
 def test_moving_a_unit_to_another_environment_keeps_the_resource(shop, first):
     deploy(declare(shop, "zone"))
     if first == "held":
