@@ -15,6 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import IO
 
+from nyl._moved import renamed
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
@@ -102,6 +103,7 @@ class UnitGroups:
         """Running units that have already had a group."""
         self._buffers: dict[str, _Spool] = {}
 
+    @renamed(told="rendered")
     def arrange(self, event: Event, rendered: Iterable[str]) -> Iterator[str]:
         """Return the output for an event whose rendered lines are `rendered`."""
         match event:
@@ -113,6 +115,7 @@ class UnitGroups:
                 return self._on_unit_end(f"{event.environment}/{event.unit}", rendered)
         return self._outside(rendered)
 
+    @renamed(told="rendered")
     def aside(self, rendered: Iterable[str]) -> Iterator[str]:
         """Yield a heartbeat message and switch from the idle unit to the next one."""
         yield from self._outside(rendered)

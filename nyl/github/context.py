@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.git.refs import without_credentials
@@ -221,6 +222,7 @@ def _pull_request(payload: Mapping[str, Any], repository: str) -> PullRequest | 
     return None
 
 
+@renamed(told="payload")
 def pull_request_of(payload: Mapping[str, Any], repository: str) -> PullRequest | None:
     """Parse a pull request payload. Its base repository takes precedence over `repository`."""
     number = _number(payload)

@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.clock import Clock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
@@ -119,6 +120,7 @@ def is_reviewed(history: Iterable[Review], environment: str) -> bool:
     return any(not (review.user or "").endswith("[bot]") for review in _approvals(history, environment))
 
 
+@renamed(told="payload")
 def parse_review(payload: Any) -> Review | None:
     """Parse an API entry, or return None if it is malformed."""
     if not isinstance(payload, Mapping) or not isinstance(payload.get("state"), str):

@@ -7,6 +7,7 @@ from typing import Protocol, Self, TextIO
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.clock import Clock
 from nyl.core.text import without_colours
 from nyl.engine.model.events import Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
@@ -101,10 +102,12 @@ def elapsed(seconds: float) -> str:
 class InOrder:
     """Passes lines through unchanged."""
 
+    @renamed(told="rendered")
     def arrange(self, _event: Event, rendered: Iterable[str]) -> Iterable[str]:
         """Return the lines to write for an event."""
         return rendered
 
+    @renamed(told="rendered")
     def aside(self, rendered: Iterable[str]) -> Iterable[str]:
         """Return the lines to write for a heartbeat."""
         return rendered

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.clock import Instant, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -168,6 +169,7 @@ def _check_other_remotes(access: StateAccess) -> None:
             )
 
 
+@renamed(sighting="tips")
 def check_free(access: StateAccess, tips: RefTips) -> None:
     """Raise NYL-STATE-EXISTS if the refs cannot take a new state."""
     refs, paths = access.refs, access.paths

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from nyl._moved import renamed
 from nyl.core.cache import Cache
 from nyl.core.clock import Clock
 from nyl.core.codes import Code
@@ -210,6 +211,7 @@ class StateStore:
 
         return break_lease(self._access, identity, reason, self._check_project_at, run)
 
+    @renamed(sighting="tips")
     def send_holds(self, run: str, holds: Mapping[str, Hold], identity: Identity, tips: RefTips) -> bool:
         """Send holds, by unit, to a live run. Return False if it has ended, so the caller must record them.
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import click
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.cli.shared.surroundings import environment_variables
 from nyl.cli.streams import write_err, write_out
 from nyl.core.codes import Code
@@ -117,6 +118,7 @@ class ToolOutput(Struct):
         return replace(report, diagnostics=(*report.diagnostics, *self.problem.diagnostics))
 
 
+@renamed(heard="received")
 def emit(
     report: Report,
     form: Form,

@@ -12,6 +12,7 @@ from typing import Any, TypeGuard, TypeVar
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.pointers import field_path, get, join, lies_in, split
@@ -192,6 +193,7 @@ def unknown_producer_error(
     )
 
 
+@renamed(nobodys="unreadable")
 def unreadable_producer_error(
     consumer: RenderedUnit, environment: Environment, unreadable: Iterable[Unreadable]
 ) -> NylError | None:

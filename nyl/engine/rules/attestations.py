@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.clock import Instant
 from nyl.core.sentences import Phrase, Sentence, command, preview_command
 from nyl.core.structs import replace
@@ -148,11 +149,11 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
     """Return the status of a stored unit's attestations, for display."""
     desired = snapshot.desired.get(unit)
     document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
-    declared = declared_reports(desired.spec, document, desired.unit.kind) if desired else ()
+    declared = declared_statuses(desired.spec, document, desired.unit.kind) if desired else ()
     return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
 
 
-def declared_reports(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
+def declared_statuses(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
     """Return the status of the attestations that a unit's spec declares. `document` is about its receipt."""
     names = declared_names(spec)
     reports = document_reports(names, document, declared_names(spec, external=True)) if names else ()
@@ -386,3 +387,6 @@ def _report(name: str, recorded: Attestation | None, *, external: bool) -> Attes
         return AttestationReport(name, AttestationStatus.PENDING, external=external)
     status = AttestationStatus(recorded.result)
     return AttestationReport(name, status, recorded.at, recorded.source, recorded.reason, recorded.url, external)
+
+
+offer_released_names(__name__)

@@ -8,7 +8,7 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
-from nyl.engine.rules.attestations import declared_reports
+from nyl.engine.rules.attestations import declared_statuses
 from nyl.engine.rules.conditions import failed_attestations, outdated_attestations
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
@@ -27,7 +27,7 @@ class AttestationReports(Struct, frozen=True):
         unit = self.units.get(name)
         if unit is None or "attestations" not in unit.rendered.spec:
             return ()
-        reports = declared_reports(unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind)
+        reports = declared_statuses(unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind)
         resolution = self.resolutions[name]
         is_due = resolution.retest is not None or resolution.status is DecisionStatus.READY
         if name in self.ledger.rechecked:  # The next run repeats a check that had no result.

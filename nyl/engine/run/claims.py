@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from nyl._moved import renamed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
@@ -93,6 +94,7 @@ class ClaimGuard:
         self._own_units = cache(self._render_own_units)
         self.requests: dict[str, Request] = {}
 
+    @renamed(drivers="units")
     def preload(self, units: Iterable[CheckedUnit], source_commit: str) -> None:
         """Read other environments' claims now if a unit has claims, so that `request` does not wait for a fetch."""
         if any(has_claims(unit.driver, unit.rendered.spec) for unit in units):

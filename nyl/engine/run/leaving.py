@@ -1,6 +1,6 @@
 """Track the units that leave the ownership set: their lifecycle and the results of their teardowns."""
 
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Mapping, Set
 
 from msgspec import Struct, field
 
@@ -26,7 +26,6 @@ from nyl.engine.rules.lifecycle import (
 )
 from nyl.engine.rules.teardown import TeardownDecision, TeardownIntent, with_teardown_request
 from nyl.engine.run.agenda import Ended, RunFacts, condition_checkpoint
-from nyl.engine.run.dependents import ledger_needs
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
@@ -67,14 +66,10 @@ class TeardownRecord(Struct):
     effects: dict[str, LeavingEffect] = {}
     documents: dict[str, DesiredUnit] = {}
     """Each decided unit's last document, kept after its removal."""
-    observed: dict[str, ObservedUnit | None] = {}
-    """Likewise its observed document, which may have been imported from a dead run."""
     retained: dict[str, object] = {}
     released: dict[str, object] = {}
     allowed: dict[str, tuple[str, ...]] = {}
     """Unit -> the dependents that --allow-dependents overrode."""
-    previews: dict[str, tuple[str, ...]] = {}
-    """Unit whose teardown may start -> the previews that use it."""
     incomplete: dict[str, str] = {}
     confirmed: dict[str, str] = {}
     """Unit -> how its teardown wait ended."""
@@ -83,6 +78,10 @@ class TeardownRecord(Struct):
     """Units with a dependent that remains in another environment. One that leaves should be torn down first instead."""
     unused: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown because they never ran."""
+    observed: dict[str, ObservedUnit | None] = {}
+    """Likewise its observed document, which may have been imported from a dead run."""
+    previews: dict[str, tuple[str, ...]] = {}
+    """Unit whose teardown may start -> the previews that use it."""
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
@@ -178,14 +177,6 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     return reason is DeletionReason.KIND_CHANGE or (
         document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
     )
-
-
-def citing_tombstones(unit: UnitIdentity, ledger: Ledger, tombstones: Iterable[str] | None = None) -> tuple[str, ...]:
-    """Return the tombstones that use a unit. Exported for compatibility; a run checks every remaining unit."""
-    if tombstones is None:
-        tombstones = (name for name, document in ledger.recorded.items() if is_tombstone(document))
-    needs = ledger_needs(ledger)
-    return tuple(sorted(name for name in tombstones if unit.name in needs.get(name, ())))
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:

@@ -89,7 +89,6 @@ class Resolution(Struct, frozen=True):
     """Problems that would prevent the unit's teardown from completing."""
     error: NylError | None = None
     """Set if resolution failed, for example because a referenced value is missing from the receipt."""
-    warnings: tuple[Diagnostic, ...] = ()
     producers: Mapping[UnitAddress, ProducerReceipt | Unavailable] = {}
     """All producers, unless the unit cannot be resolved for another reason."""
     references: Mapping[str, Any] = {}
@@ -100,6 +99,7 @@ class Resolution(Struct, frozen=True):
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
     """Set if the unit's test is outdated, and a reconcile of the whole environment would repeat it."""
+    warnings: tuple[Diagnostic, ...] = ()
     moved: ProducerReceipt | None = None
     """For a unit that is skipped because it now belongs to another environment, its receipt there."""
 

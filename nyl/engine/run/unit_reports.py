@@ -17,7 +17,7 @@ from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.rules.attempts import is_reverted
-from nyl.engine.rules.attestations import declared_reports, undeclared_reports
+from nyl.engine.rules.attestations import declared_statuses, undeclared_reports
 from nyl.engine.rules.conditions import about_teardown, condition_warning
 from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain
 from nyl.engine.rules.drift import drift_warnings, health_of
@@ -160,7 +160,7 @@ def status_verdict(
         retryable=condition.retryable if condition else None,
         receipt="none" if receipt is None else "current" if current else "outdated",
         health=health_of(observed, ledger.snapshot),
-        attestations=declared_reports(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
+        attestations=declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
         or undeclared_reports(observed, ledger.snapshot),
         run=running.get(unit.name) or _last_run(observed),
         stop=_stop_of(unit, resolution, ledger) or retried,

@@ -30,14 +30,14 @@ class WatchedRefs(Struct):
     fetched: dict[str, str | None] = {}
     fetched_with: dict[str, frozenset[str]] = {}
     """The commits that were read before or together with each ref. The ref is at least as recent as they are."""
-    states: set[str] = field(default_factory=set)
-    """The state commits that the command has read so far, possibly from another repository."""
     listings: dict[tuple[str, ...], dict[str, str]] = {}
     """The results of `list_once`, by patterns."""
     confirms_sources: bool = False
     """Whether the command checks its source commits again after reading the state, before it runs any unit."""
     depth: int = 1
     """The number of commits per ref that the next shallow fetch reads."""
+    states: set[str] = field(default_factory=set)
+    """The state commits that the command has read so far, possibly from another repository."""
 
     def include_recent_history(self) -> None:
         """Make the first fetch of a command that checks its sources bring their last few commits."""

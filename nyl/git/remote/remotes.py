@@ -75,10 +75,10 @@ class PushFailureCause(Struct, frozen=True):
 
     why: str
     fix: str
-    is_local: bool = False
-    """Whether the cause is in the clone, so that another state location would not help."""
     of_repository: bool = False
     """Whether the failure affects every ref in the repository."""
+    is_local: bool = False
+    """Whether the cause is in the clone, so that another state location would not help."""
 
 
 class Remote:

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.git.attributes import FilteredFiles
 from nyl.git.local_refs import list_refs
 from nyl.git.partial_clones import lay_bare
@@ -136,15 +137,6 @@ def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
         while (path := path.rpartition("/")[0]) and path not in stamps:
             stamps[path] = Stamp(stat.S_IFDIR)
     return stamps
-
-
-def unpack_scan(data: bytes) -> Scan:
-    """Decompress the result of `Scan.packed`."""
-    stamps, fresh = json.loads(zlib.decompress(data))
-    return Scan(
-        {path: Stamp(*value) for path, value in stamps.items()},
-        {path: bytes.fromhex(value) for path, value in fresh.items()},
-    )
 
 
 def file_time(probe: Path) -> int:
@@ -332,3 +324,6 @@ def _remove_directory(path: Path | str, parent: int | None = None) -> None:
     finally:
         os.close(descriptor)
     os.rmdir(path, dir_fd=parent)
+
+
+offer_released_names(__name__)

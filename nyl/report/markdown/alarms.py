@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 
+from nyl._moved import offer_released_names
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, UnitReport
 from nyl.engine.rules.permissions import guarded
@@ -26,7 +27,7 @@ _SHORT_FORM = 3
 """Destructions per unit in a shortened report, so that one large plan cannot hide the others."""
 
 
-def alarm_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | None:
+def alarms_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | None:
     """Return one alert for all planned and provisional destructions, if any. `qualified` names the environments."""
     units: list[tuple[str, SharedUnit]] = []
     short_forms: list[str] = []
@@ -164,3 +165,6 @@ def _displayed(units: Sequence[tuple[str, SharedUnit]], text: str) -> Iterator[D
         visible = [line for line in lines if _bullets(bullet, [line]) in bullets]
         for environment, unit in shared.reports.items():
             yield environment, unit.unit, named_in(visible, unit) if len(visible) < len(lines) else ShownUnit.of(unit)
+
+
+offer_released_names(__name__)

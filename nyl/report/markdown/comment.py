@@ -12,7 +12,7 @@ from nyl.core.text import counted, enumerated
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.results import EnvironmentReport, Finding, Report, ReportKind, Result, UnitReport
 from nyl.report.graphs import Mark, mermaid_text
-from nyl.report.markdown.alarms import alarm_block, destroyed_block, pending_block, policy_block
+from nyl.report.markdown.alarms import alarms_block, destroyed_block, pending_block, policy_block
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, fit_report, fit_with_notice, joined, linked
 from nyl.report.markdown.details import (
     approval_block,
@@ -182,7 +182,7 @@ def _base(context: MarkdownContext) -> str:
 
 def _alerts(groups: Sequence[Sequence[Outcome]], kind: ReportKind, *, is_one: bool) -> Iterator[Block | None]:
     yield from (leaving_block(first, kind, *others) for first, *others in groups)
-    yield alarm_block([outcome for group in groups for outcome in group], qualified=not is_one)
+    yield alarms_block([outcome for group in groups for outcome in group], qualified=not is_one)
 
 
 def _title(group: Sequence[Outcome], level: str) -> Block:
@@ -340,8 +340,3 @@ def _notice(left_out: Counter[Part], context: MarkdownContext) -> str:
     parts = [part.words.format(counted(left_out[part], part.noun)) for part in Part if left_out[part]]
     missing = f"{', '.join(parts[:-1])} and {parts[-1]}" if len(parts) > 1 else parts[0]
     return f"> [!IMPORTANT]\n> This report is truncated and omits {missing}. See {where}."
-
-
-def picture_block(outcome: Outcome) -> Block | None:
-    """Return one environment's dependency graph, or None without changes. Earlier releases offered this function."""
-    return next(_picture_blocks([outcome]), None)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.diagnostics import NylError
 from nyl.core.ids import new_nonce
 from nyl.core.structs import replace
@@ -143,6 +144,7 @@ class Consumed(Struct, frozen=True):
             {**self.evidence, **other.evidence},
         )
 
+    @renamed(sighting="tips")
     def updates(self, tips: RefTips) -> list[RefUpdate]:
         """Return the updates for the refs that are still at their expected commits."""
         refs = tips.refs
@@ -200,6 +202,7 @@ def lease_after(
     return commit
 
 
+@renamed(sighting="tips")
 def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signalled: Iterable[str]) -> Leftovers:
     """Return the refs to replace and delete. Runs in `signalled` have unrecorded holds and keep their signals ref."""
     signals, kept = tips.of_runs(RunRefKind.SIGNALS), set(signalled)
@@ -214,6 +217,7 @@ def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signal
     return Leftovers(tips.lease, lease, tuple(updates))
 
 
+@renamed(sighting="tips")
 def _run_ref_removal(tips: RefTips, run: str, commit: str, retired: bool) -> list[RefUpdate]:
     """Return the updates that delete a run ref or, if `retired`, turn it into an evidence ref."""
     refs = tips.refs

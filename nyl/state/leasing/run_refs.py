@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.git.updates import PushResult, RefStatus, RefUpdate
@@ -127,6 +128,7 @@ class OwnRefs:
         """Check whether the response proves success: the lease moved to a commit that only this run knows."""
         return result.accepted and result.statuses.get(self._access.refs.lease) is RefStatus.MOVED
 
+    @renamed(sighting="tips")
     def catch_up(self, tips: RefTips) -> bool:
         """Update the position from a fetch and return whether it changed.
 
@@ -158,6 +160,7 @@ class OwnRefs:
     def _record(self, state: RunState) -> RunRecord:
         return replace(_apply_batch(self.position, self.pending, Batch(withdrawn=self.unstarted))[0], state=state)
 
+    @renamed(sighting="tips")
     def lost(self, tips: RefTips) -> Exception:
         """Save the results to the run ref and return the NYL-LEASE-LOST error."""
         return lease_lost(self._access.refs, self._request.run, self._save(tips))

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import partial
 
+from nyl._moved import renamed
 from nyl.core.clock import attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -362,6 +363,7 @@ def open_session(
         raise
 
 
+@renamed(sighting="tips")
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
     own_run = grant.position.run.run if grant.replaced is None else None

@@ -7,6 +7,7 @@ that changes no file can be written without the lease.
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 
+from nyl._moved import renamed
 from nyl.core.clock import Instant, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -103,6 +104,7 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     return tuple(sorted({*ended, *grant.runs}))
 
 
+@renamed(sighting="tips")
 def send_holds(access: StateAccess, run: str, holds: Mapping[str, Hold], identity: Identity, tips: RefTips) -> bool:
     """Push holds, by unit, to a run's signals ref, and return whether the run will read or has read them.
 

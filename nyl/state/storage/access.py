@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec import Struct, field
 
+from nyl._moved import renamed
 from nyl.core import faults
 from nyl.core.clock import Clock
 from nyl.core.codes import Code
@@ -289,10 +290,12 @@ class StateAccess(Struct, frozen=True):
             for ref, tree in self.remote.checked_out(self.refs.state).items():
                 raise checked_out(self.refs, ref, str(tree))
 
+    @renamed(sighting="tips")
     def lease(self, tips: RefTips) -> Lease | None:
         """Return the fetched lease, if any."""
         return self.coordination.lease(tips.lease) if tips.lease else None
 
+    @renamed(sighting="tips")
     def check_unclaimed(self, tips: RefTips) -> None:
         """Check that an operation may write without taking the lease.
 
@@ -304,6 +307,7 @@ class StateAccess(Struct, frozen=True):
         if assessment.status is LeaseAvailability.HELD or breaks_of(lease):
             raise lease_unavailable(tips, assessment)
 
+    @renamed(sighting="tips")
     def snapshot(self, tips: RefTips) -> StateSnapshot:
         """Return the fetched state with its lease and runs.
 
@@ -315,6 +319,7 @@ class StateAccess(Struct, frozen=True):
         holds = self.coordination.unrecorded_holds(tips.of_runs(RunRefKind.SIGNALS), lease, alive)
         return replace(read, lease=lease, lease_commit=tips.lease, runs=runs, dead_holds=merge_holds(holds))
 
+    @renamed(sighting="tips")
     def state(self, tips: RefTips, own_run: str | None = None) -> StateSnapshot:
         """Return the fetched state and evidence, without lease and runs. Raises the errors of `snapshot`.
 
@@ -366,6 +371,7 @@ class StateAccess(Struct, frozen=True):
             promotions=documents.promotions,
         )
 
+    @renamed(sighting="tips")
     def state_commits(self, tips: RefTips, limit: int | None = RECENT_COMMITS) -> tuple[str, str]:
         """Return the desired and observed tips. Raises NYL-STATE-MISSING and NYL-STATE-DIVERGED.
 
@@ -400,6 +406,7 @@ class StateAccess(Struct, frozen=True):
             self.fetch_history(*tips)
         return is_truncated
 
+    @renamed(sighting="tips")
     def holds(self, tips: RefTips, run: str) -> dict[str, Hold]:
         """Return the holds that were sent to a run."""
         commit = tips.of_runs(RunRefKind.SIGNALS).get(run)

@@ -15,6 +15,7 @@ from typing import TypeVar
 
 from msgspec import Struct
 
+from nyl._moved import renamed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -125,6 +126,7 @@ class CoordinationReader:
             checkpoints[unit] = replace(checkpoint, artifacts=artifacts)
         return RunRef(commit, record, desired, checkpoints)
 
+    @renamed(sighting="tips")
     def runs(self, tips: RefTips, known: Mapping[str, RunRef]) -> dict[str, RunRef]:
         """Read all run refs, reusing those in `known` that have not moved."""
         found = {}
@@ -133,6 +135,7 @@ class CoordinationReader:
             found[run] = before if before and before.commit == commit else self.run(run, commit)
         return found
 
+    @renamed(sighting="tips")
     def evidence(self, tips: RefTips) -> Mapping[str, RunRef]:
         """Return the evidence refs, which are read lazily."""
         commits = tips.of_runs(RunRefKind.EVIDENCE)

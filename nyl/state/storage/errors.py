@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
+from nyl._moved import renamed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
@@ -106,6 +107,7 @@ class LeaseUnavailable(NylError):
     `holder` is that run, `held` is True if it may be alive, and `tips` is the fetch that found it.
     """
 
+    @renamed(sighting="tips")
     def __init__(
         self, tips: RefTips, claim: LeaseAssessment, holder: Holder, code: Code, message: str, fix: str
     ) -> None:
@@ -115,6 +117,7 @@ class LeaseUnavailable(NylError):
         self.held = claim.status is LeaseAvailability.HELD
 
 
+@renamed(sighting="tips")
 def lease_unavailable(tips: RefTips, claim: LeaseAssessment) -> LeaseUnavailable:
     """Return the error for an unavailable lease."""
     refs = tips.refs

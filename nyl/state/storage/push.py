@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from nyl._moved import renamed
 from nyl.core.diagnostics import NylError
 from nyl.git.commits import CommitSpec
 from nyl.git.updates import RefUpdate
@@ -68,10 +69,12 @@ class TransitionPush:
         """Return a compare-and-swap update for every state ref, including unchanged ones."""
         return [RefUpdate(ref, self._written.get(ref, base), base) for ref, base in self._bases.items()]
 
+    @renamed(sighting="tips")
     def reached(self, tips: RefTips) -> bool:
         """Check whether the commits written last are in the history of the state refs."""
         return all(self._contains(tips.at(ref), commit) for ref, commit in self._written.items())
 
+    @renamed(sighting="tips")
     def follow(self, tips: RefTips) -> bool:
         """Move the bases to the fetched tips, and return whether any moved.
 

@@ -139,10 +139,10 @@ class DocumentReader:
     """Reads the documents of one environment. Errors: NYL-STATE-CORRUPT and NYL-STATE-VERSION, with file and commit."""
 
     def __init__(
-        self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str]
+        self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
     ) -> None:
         self._objects = objects
-        self._secrets = _SecretCollector(secrets)
+        self._secrets = _SecretCollector(set() if secrets is None else secrets)
         self._blobs = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths

@@ -285,14 +285,16 @@ def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: P
 
 
 @contextmanager
-def open_workdir(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation) -> Iterator[Workdir]:
+def open_workdir(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None
+) -> Iterator[Workdir]:
     """Initialize a module, and delete the generated files on exit because they include backend credentials."""
     directory = context.located(unit.spec["source"]["path"], SOURCE)
     generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(directory / name)]
     cleanup = ExitStack()
     try:
         with _file_errors():
-            workdir = _prepare(program, unit, context, how, cleanup)
+            workdir = _prepare(program, unit, context, how or Preparation(), cleanup)
         yield workdir
     finally:
         with suppress(OSError):

@@ -6,7 +6,7 @@ from nyl.engine.model.results import AttestationStatus
 from nyl.engine.rules.attestations import (
     Dependencies,
     UnitAttestations,
-    declared_reports,
+    declared_statuses,
     environment_attestation_reports,
     merge_results,
     settle,
@@ -94,7 +94,7 @@ KNOWS_NET = state(foreign_runs={"infra/net": EARLIER})
 )
 def test_a_pass_lasts_until_a_dependency_executes(attestations, expected):
     written = {**attestations.snapshot.attestations, **attestations.changes()}
-    assert [report.status for report in declared_reports(SPEC, attestations.of("smoke"))] == [expected]
+    assert [report.status for report in declared_statuses(SPEC, attestations.of("smoke"))] == [expected]
     assert written["smoke"] == attestations.of("smoke")
 
 

@@ -1,0 +1,165 @@
+"""Adapters for the functions and classes that earlier releases offered and that nyl itself no longer uses.
+
+`moved.json` names each adapter under its released import path. nyl imports this module only when one is requested.
+"""
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from nyl.cli.pre_push import _show_plan
+from nyl.cli.shared.surroundings import Surroundings
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.exits import Exit
+from nyl.core.sentences import command
+from nyl.core.tool_result import ToolResult
+from nyl.engine.commands.pre_push import CheckedProject
+from nyl.engine.commands.previews import _explain_own_inputs
+from nyl.engine.model.results import Action, AttestationReport, Explanation, UnitReport
+from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.rules.attestations import attestation_reports
+from nyl.engine.rules.conditions import _held_warning
+from nyl.engine.rules.execution_key import changed_inputs
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.run import run
+from nyl.engine.run.dependents import ledger_needs
+from nyl.engine.run.producers import ProducerReceipt, Unavailable
+from nyl.engine.run.resolver import _require_attestations
+from nyl.engine.run.transaction import DraftTransition, StateChange
+from nyl.git.worktree.checkouts import Watch, _start_watch
+from nyl.git.worktree.scans import Scan, Stamp
+from nyl.project.units import UnitAddress
+from nyl.report.markdown.alarms import alarms_block
+from nyl.report.markdown.budget import Block
+from nyl.report.markdown.comment import _picture_blocks
+from nyl.report.markdown.outcomes import Outcome
+from nyl.state.model.attestations import Attestation, declared_names
+from nyl.state.model.documents import Data, EnvironmentRecord, InputRecord, StateRecord, UnitIdentity
+from nyl.state.model.snapshot import Consumption
+from nyl.units.driver import ResolvedUnit
+from nyl.units.images.builders import _builder_failure
+from nyl.units.outcomes import Failed, Uncertain
+from nyl.units.terraform.analysis.evaluation import Scope
+from nyl.units.terraform.analysis.scan import _module_warnings, _moving_modules
+
+
+def watch(folders: Iterable[Path]) -> Watch | None:
+    """Watch the directories, or return None if inotify is unavailable or its limits are reached."""
+    # A Watch rejects a second path to the same directory.
+    paths = {f"{folder.resolve()}/" for folder in folders}
+    return _start_watch(Path("/"), sorted(paths))
+
+
+def builder_failure(what: str, result: ToolResult, unit: ResolvedUnit) -> Failed | Uncertain | None:
+    """Return the outcome of an unsuccessful builder command, or None. The command may have pushed the image."""
+    return _builder_failure(what, result, unit, started=True)
+
+
+def module_warnings(scopes: Sequence[Scope], spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
+    """Report remote state and remote modules that can change without a commit."""
+    return _module_warnings(scopes, _moving_modules(scopes), spec)
+
+
+def show_plan(around: Surroundings, root: Path, checked: CheckedProject) -> Exit:
+    """Print the plans of a push to the project's remote."""
+    return _show_plan(around, root, checked, "")
+
+
+def held_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
+    """Return a warning if the unit is held and has pending work."""
+    if str(unit.verdict) != "held" or not unit.detail:
+        return None
+    return _held_warning(environment, unit, Stop(Cause.HELD))
+
+
+def cancelled_error(environment: str) -> NylError:
+    """Return NYL-RUN-CANCELLED for a reconcile that started units."""
+    return run._cancelled_error(environment, command("reconcile", environment))
+
+
+def require_attestations(
+    environment: str, consumer: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
+) -> ProducerReceipt | Unavailable:
+    """Return `producer`, or why the consumer may not read its receipt yet."""
+    return _require_attestations(environment, consumer, address, producer, in_preview=False)
+
+
+def state_change(
+    desired: Mapping[str, Any] | None = None,
+    observed: Mapping[str, Any] | None = None,
+    artifacts: Mapping[str, Any] | None = None,
+    count: str = "",
+    summary: Mapping[str, object] | None = None,
+    details: Mapping[str, Any] | None = None,
+    diagnostics: tuple[Diagnostic, ...] = (),
+    consumes: Consumption | None = None,
+    record: StateRecord | None = None,
+    ends: bool = False,
+    environment: EnvironmentRecord | None = None,
+    observations: Mapping[str, Any] | None = None,
+    attestations: Mapping[str, Any] | None = None,
+    promotions: Mapping[str, Any] | None = None,
+) -> StateChange:
+    """Build a `StateChange` from the fields of the former `Change`."""
+    transition = DraftTransition(
+        summary=summary or {},
+        environment=environment,
+        desired=desired or {},
+        observed=observed or {},
+        artifacts=artifacts or {},
+        observations=observations or {},
+        consumes=consumes or Consumption(),
+        record=record,
+        ends=ends,
+        attestations=attestations or {},
+        promotions=promotions or {},
+    )
+    return StateChange(transition, count, details or {}, diagnostics)
+
+
+def citing_tombstones(unit: UnitIdentity, ledger: Ledger, tombstones: Iterable[str] | None = None) -> tuple[str, ...]:
+    """Return the tombstones that use a unit."""
+    if tombstones is None:
+        tombstones = (name for name, document in ledger.recorded.items() if is_tombstone(document))
+    needs = ledger_needs(ledger)
+    return tuple(sorted(name for name in tombstones if unit.name in needs.get(name, ())))
+
+
+def unpack_scan(data: bytes) -> Scan:
+    """Decompress the result of `Scan.packed`."""
+    stamps, fresh = json.loads(zlib.decompress(data))
+    return Scan(
+        {path: Stamp(*value) for path, value in stamps.items()},
+        {path: bytes.fromhex(value) for path, value in fresh.items()},
+    )
+
+
+def picture_block(outcome: Outcome) -> Block | None:
+    """Return one environment's dependency graph, or None without changes."""
+    return next(_picture_blocks([outcome]), None)
+
+
+def declared_reports(spec: Data, results: Mapping[str, Attestation]) -> tuple[AttestationReport, ...]:
+    """Return the status of the attestations that a unit's spec declares."""
+    names = declared_names(spec)
+    return attestation_reports(names, results, declared_names(spec, external=True)) if names else ()
+
+
+def alarm_block(outcome: Outcome, *others: Outcome) -> Block | None:
+    """Return one alert for the planned and provisional destructions of all given environments, if any."""
+    return alarms_block([outcome, *others], qualified=bool(others))
+
+
+def explain_own_inputs(
+    unit: CheckedUnit, inputs: InputRecord, ledger: Ledger, promoted: Mapping[str, Any], *, has_fingerprint: bool
+) -> Explanation:
+    """Compare a blocked unit's unresolved spec, promoted values and files with those of its receipt."""
+    observed = ledger.observed_of(unit.name)
+    receipt = observed.receipt if observed else None
+    changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, ledger.desired_of(unit.name), receipt, promoted)
+    row = UnitReport(unit=unit.name, kind=unit.rendered.kind, verdict=Action.BLOCKED, changed=changed)
+    return _explain_own_inputs(row, ledger, has_fingerprint=has_fingerprint)

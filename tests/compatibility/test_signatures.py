@@ -1,0 +1,106 @@
+"""Released functions, classes and methods accept the arguments that they accepted then."""
+
+import importlib
+import inspect
+import subprocess
+import sys
+from collections.abc import Iterator
+from functools import reduce
+
+import pytest
+
+from nyl import _moved
+from tests.compatibility.record_signatures import signature
+from tests.compatibility.snapshot import FIXTURE, RELEASES
+
+pytestmark = pytest.mark.filterwarnings("ignore:nyl.* has moved to:DeprecationWarning")
+
+
+def released(path: str, name: str):
+    return reduce(getattr, name.split("."), importlib.import_module(path))
+
+
+def check_call(function, recorded: str) -> None:
+    """Raise TypeError unless every argument reaches its parameter, by position and by keyword."""
+    old = inspect.signature(eval(f"lambda {recorded.replace('?', '=0')}: 0")).parameters.values()
+    new = signature(function)
+    renames = getattr(function.__init__ if inspect.isclass(function) else function, "renamed_keywords", {})
+    named = [each for each in old if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]
+    for passed in (named, [each for each in named if each.default is each.empty]):
+        for last_positional in (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD):
+            positional = [renames.get(each.name, each.name) for each in passed if each.kind <= last_positional]
+            keywords = [renames.get(each.name, each.name) for each in passed if each.kind > last_positional]
+            bound = new.bind(*positional, **{name: name for name in keywords})
+            if any(isinstance(value, str) and value != name for name, value in bound.arguments.items()):
+                raise TypeError("the order of the parameters changed")
+
+
+def broken(release: str) -> Iterator[str]:
+    for line in (FIXTURE / release / "signatures.txt").read_text().splitlines():
+        path, *entries = line.split()
+        for entry in entries:
+            name, _, recorded = entry.partition("(")
+            try:
+                value = released(path, name)
+                if recorded:
+                    check_call(value, recorded.removesuffix(")"))
+            except (AttributeError, TypeError):
+                yield f"{path}:{name}"
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_signatures_still_bind(release):
+    """`unbound.txt` lists the names that have no adapter. Never add to it."""
+    file = FIXTURE / release / "unbound.txt"
+    known = file.read_text().split() if file.exists() else []
+
+    assert list(broken(release)) == known
+
+
+def test_a_watch_reports_a_new_file(tmp_path):
+    watch = released("nyl.git.worktree.watching", "watch")([tmp_path, tmp_path])
+    if watch is None:
+        pytest.skip("inotify is unavailable")
+    assert watch.is_quiet()
+    (tmp_path / "new").touch()
+    assert not watch.is_quiet()
+    watch.close()
+
+
+def test_a_cancelled_run_names_the_command_that_continues_it():
+    error = released("nyl.engine.run.ending", "cancelled_error")("dev")
+
+    assert "nyl reconcile -e dev" in error.diagnostic.fix
+
+
+def test_a_change_keeps_its_documents():
+    change = released("nyl.engine.admin.change", "Change")({"db": None}, count="1 unit")
+
+    assert (change.transition.desired, change.count) == ({"db": None}, "1 unit")
+
+
+def test_a_module_that_has_not_moved_offers_its_adapters():
+    declared_reports = released("nyl.engine.rules.attestations", "declared_reports")
+
+    assert declared_reports({}, results={}) == ()
+
+
+def test_a_renamed_parameter_accepts_either_keyword():
+    function = _moved.renamed(old="new")(lambda new: new)
+
+    assert function(old=1) == function(new=1) == 1
+    with pytest.raises(TypeError):
+        function(old=1, new=1)
+
+
+def test_old_names_follow_a_module_that_moves_again(monkeypatch):
+    monkeypatch.setitem(_moved._table()["modules"], "nyl.older", "nyl.git.worktree.watching")
+
+    assert released("nyl.older", "watch") is released("nyl._released", "watch")
+    del sys.modules["nyl.older"]
+
+
+def test_nyl_does_not_import_the_adapters():
+    imports = "import sys, nyl.cli.reconcile, nyl.git.worktree.scans, nyl.report.markdown.comment"
+
+    subprocess.run([sys.executable, "-c", f"{imports}; assert 'nyl._released' not in sys.modules"], check=True)
