@@ -232,13 +232,18 @@ def preview_adoption_error(unit: Claimant, found: Claims) -> NylError | None:
     return _error(unit, message, SEPARATE_PREVIEW)
 
 
-def teardown_error(unit: Claimant, wanted: Claims, users: Iterable[Claimant]) -> NylError | None:
+def teardown_error(
+    unit: Claimant, wanted: Claims, users: Iterable[Claimant], *, in_preview: bool = False
+) -> NylError | None:
     """Reject the teardown of a resource that another unit owns or declares."""
     conflict = _first_conflict(replace(unit, claims=wanted), users)
     if conflict is None:
         return None
     user, resource = conflict
     message = f"Tearing down {unit.kind} unit {unit} would destroy {resource}, but {user.kind} unit {user} uses it."
+    if in_preview and user.environment != unit.environment:
+        forget = command("state forget", unit.environment, unit=unit.name)
+        return _error(unit, message, Sentence("delete the unit's other resources manually, then run ", forget))
     fix = Sentence(_transfer(unit, user), f"; to destroy the resources, remove {user.name} first")
     return _error(unit, message, fix)
 

@@ -255,7 +255,8 @@ class ClaimGuard:
             declared = [other for other in declared if not self._is_later_name(other, request)]
         refused = (other for other in self.requests.values() if other.error and other.work is Work.EXECUTION)
         attempted = (replace(other.unit, claims=other.wanted) for other in refused)
-        return rules.teardown_error(unit, wanted, (*owners, *declared, *attempted, *self._new_units(request)))
+        users = (*owners, *declared, *attempted, *self._new_units(request))
+        return rules.teardown_error(unit, wanted, users, in_preview=self._is_preview)
 
     def _as_declared(self, owner: Claimant, request: Request) -> Claimant:
         """Take from another script of this environment the claims that the run's source no longer gives it."""

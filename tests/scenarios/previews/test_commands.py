@@ -175,6 +175,16 @@ def test_up_fails_on_a_claim_that_dev_has_recorded_even_if_the_branch_hides_it(p
     assert resources(project) == ["pr-7.db"]
 
 
+def test_a_preview_that_lost_one_of_its_claims_to_dev_says_how_to_release_the_others(project):
+    push(project, f"touch {WEB} {QUEUE}", f"rm {WEB} {QUEUE}", claims=[WEB, QUEUE])
+    unit(project, "true", "true", name="taker", labels={"dev": "true"}, claims=["pr-7.web"]).initialise().reconcile()
+    (problem,) = down(project, exits=1).diagnostics
+    assert problem["fix"].endswith("manually, then run `nyl state forget -e pr-7 --unit web`")
+    project.nyl("state", "forget", "-e", "pr-7", "--unit", "web")
+    down(project)
+    assert resources(project) == ["pr-7.queue", "pr-7.web"]
+
+
 def test_validation_warns_about_the_teardowns_that_may_be_shared(project):
     unit(project, f"touch {WEB}", f"rm {WEB}", outputs=ZONE["outputs"])
     unit(project, "touch orders", "rm orders", name="referring", values={"web": from_unit("web", "id")})
