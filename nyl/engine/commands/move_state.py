@@ -4,7 +4,7 @@ Two states cannot be written atomically. With `--unit`, the units therefore beco
 and are dropped last: after an interruption no run tears them down, and the same command completes the move.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from msgspec import Struct
@@ -15,6 +15,7 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import Selection, SourceChoice, no_such_unit
 from nyl.engine.model.results import Report
+from nyl.engine.prepare.environment import RenderedEnvironment, render_environment
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, declared_environment, ledger_of
 from nyl.engine.prepare.workspace import Workspace
@@ -40,7 +41,6 @@ from nyl.git.remote.remotes import Remote
 from nyl.git.repository import own_place
 from nyl.git.worktree.status import snapshot_of
 from nyl.project.resources import RepositoryLocation, StateLocation, spellings
-from nyl.project.units import RenderedUnit
 from nyl.state.admin.local import check_published
 from nyl.state.admin.move import MoveCommit, copy_renamed, copy_state
 from nyl.state.init import location_record
@@ -109,9 +109,12 @@ def move_units(workspace: Workspace, operation: StateOperation, origin: str, uni
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     for error in invocation.failures.values():
         raise error
-    declared = {name: rendered.rendering.units for name, rendered in invocation.rendered.items()}
-    removed_at = invocation.rendered[origin].source.commit
-    move = _UnitMove(workspace, operation, source, target, named_units(origin, units), declared, removed_at)
+    old, new = (invocation.rendered[name] for name in environments)
+    lags = old.environment.source.promotion_path and not new.environment.source.promotion_path
+    if lags and not old.rendering.units.keys().isdisjoint(units):
+        # The commit that deselects the units cannot be promoted before they have moved. Until then, they are skipped.
+        old = render_environment(workspace, old.environment, new.source, invocation.sources)
+    move = _UnitMove(workspace, operation, source, target, named_units(origin, units), old, new)
     at_source = replace(operation, environment=origin)
     operate_on(workspace, source, at_source, move.retain)
     return operate_on(workspace, source, at_source, move.transfer)
@@ -259,10 +262,9 @@ class _UnitMove(Struct, frozen=True):
     source: StateStore
     target: StateStore
     units: tuple[str, ...]
-    declared: Mapping[str, Mapping[str, RenderedUnit]]
-    """Environment -> the units that it selects."""
-    removed_at: str
-    """The source commit of the old environment, which no longer selects the units."""
+    old: RenderedEnvironment
+    """At the commit that must no longer select the units."""
+    new: RenderedEnvironment
 
     def retain(self, source: StateSnapshot, _: Actor) -> StateChange:
         """Turn the units into tombstones in the source state."""
@@ -289,7 +291,8 @@ class _UnitMove(Struct, frozen=True):
         record = source.environment_record
         if record is None:
             return None
-        moved = (as_moved(source.desired[unit], self.removed_at, self.operation.environment) for unit in self.units)
+        removed_at = self.old.source.commit
+        moved = (as_moved(source.desired[unit], removed_at, self.operation.environment) for unit in self.units)
         return replace(record, former_units=(*without_recorded(record.former_units, source.desired), *moved))
 
     def _receive(self, source: StateSnapshot, moved: StateSnapshot, target: StateSnapshot, _: Actor) -> StateChange:
@@ -341,11 +344,14 @@ class _UnitMove(Struct, frozen=True):
         """Return the problem that prevents a move, and its fix."""
         unit, old, new = document.unit, document.unit.environment, target.environment
         select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
-        wanted, recorded = self.declared[new].get(unit.name), target.desired.get(unit.name)
+        if path := self.new.environment.source.promotion_path:
+            select += f"; then reconcile without --allow-teardown, and promote that commit with `nyl promote {path}`"
+        wanted = self.new.rendering.units.get(unit.name)
+        recorded = target.desired.get(unit.name)
         if unit.uid is None or is_permitted(document):
             return "it is not deployed, or is being torn down", Sentence("check ", command("status", old))
-        if unit.name in self.declared[old]:
-            return f"{old} still selects it ({self.declared[old][unit.name].location})", select
+        if selected := self.old.rendering.units.get(unit.name):
+            return f"{old} still selects it ({selected.location})", select
         if wanted is None:
             return f"{new} does not select it", select
         if (wanted.api_version, wanted.kind) != (unit.api_version, unit.kind):

@@ -3,6 +3,7 @@
 from typing import Any
 
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.pipeline import promote, settled
 from tests.support.worlds.world import World
 
 
@@ -72,3 +73,15 @@ def test_a_reader_in_a_third_environment_follows_the_move(world: World) -> None:
     app(job(world.remove("units/reader.yaml"), environment="shared")).commit()
     world.nyl("state", "move", "-e", "shared", "--from-environment", "dev", "--unit", "job")
     assert world.reconcile("-e", "prod", "--source", before).verdicts("prod") == {"reader": "executed"}
+
+
+def test_a_unit_moves_from_a_promoted_environment_to_its_source_before_the_promotion(world: World) -> None:
+    promote(settled(job(world, environment="staging", claims=["db"])))
+    world.reconcile("-e", "staging")
+    job(world, claims=["db"]).commit()
+    world.forget().nyl("state", "move", "-e", "dev", "--from-environment", "staging", "--unit", "job")
+    world.reconcile("-e", "staging")
+    assert world.reconcile().verdicts()["job"] == "current"
+    promote(world)
+    assert "job" not in world.reconcile("-e", "staging").verdicts("staging")
+    assert world.ran() == []
