@@ -46,7 +46,7 @@ class Bench:
     rounds: int
     with_peers: bool = False
     """Whether other tools are measured too."""
-    release: str = "4866eef8"
+    release: str = "34871043"
     """The commit whose memory use is the limit."""
 
     def ratio(self, job: str, sample: Sample, against: str, other: Sample, goal: float = math.inf) -> Row:
