@@ -142,7 +142,7 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
 def lacks_own_name(teardown: Teardown) -> bool:
     """Return whether a teardown receives the preview's name neither from its inputs nor from its outputs."""
     document = teardown.unit.document
-    received = [teardown_inputs(document.resolved_spec)]
+    received: list[Data] = [teardown_inputs(document.resolved_spec)]
     if teardown.reads("NYL_RECEIPT"):
         received.append(teardown.unit.outputs)
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
