@@ -23,11 +23,12 @@ class Mutant:
 
 
 def mutants_of(module: str, source: str) -> list[Mutant]:
-    """Return both mutants of each operand."""
+    """Return both mutants of each operand, except of the message in `condition and "message"`."""
     return [
         Mutant(module, 2 * position + value, function, node.lineno, ast.unparse(node), value)
         for position, (function, node) in enumerate(operands_of(ast.parse(source)))
         for value in (False, True)
+        if not _is_text(node)
     ]
 
 

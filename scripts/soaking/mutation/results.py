@@ -12,8 +12,9 @@ from scripts.soaking.mutation.conditions import Mutant
 from scripts.soaking.mutation.guards import GUARDS
 from scripts.soaking.mutation.probes import ROOT, SOURCES
 
-# A test's record says nothing about a module that was not listed at the time.
-FOLDER = ROOT / ".venv/mutants" / hashlib.sha256(" ".join(sorted(GUARDS)).encode()).hexdigest()[:12]
+# A record says nothing about a module that was not listed at the time, or about mutants that were numbered differently.
+_LAYOUT = " ".join(sorted(GUARDS)) + Path(__file__).with_name("conditions.py").read_text()
+FOLDER = ROOT / ".venv/mutants" / hashlib.sha256(_LAYOUT.encode()).hexdigest()[:12]
 
 
 @dataclass(frozen=True)
