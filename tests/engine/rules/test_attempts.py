@@ -5,6 +5,7 @@ from nyl.engine.rules.attempts import (
     attempts_of,
     for_teardown,
     has_attempt,
+    is_reverted,
     is_unproven,
     last_success,
     may_exist,
@@ -207,3 +208,20 @@ def test_the_last_success_does_not_nest_earlier_attempts():
 )
 def test_only_a_unit_of_an_earlier_release_may_have_run_with_an_empty_secret(document, known, expected):
     assert predates_empty_secret_check(document, known) is expected
+
+
+@table(
+    "key, known, expected",
+    {
+        "another version failed": (KEY, FAILED, True),
+        "the failed version": (OTHER_KEY, FAILED, False),
+        "a third version": (V3.execution_key, FAILED, False),
+        "the same version failed": (KEY, replace(APPLIED, condition=failed()), False),
+        "a teardown failed": (KEY, replace(FAILED, condition=replace(FAILED.condition, work=Work.TEARDOWN)), False),
+        "nothing failed": (KEY, APPLIED, False),
+        "never succeeded": (KEY, NEVER_APPLIED, False),
+        "never ran": (KEY, None, False),
+    },
+)
+def test_a_unit_is_reverted_if_it_returns_to_its_last_success_after_a_failure(key, known, expected):
+    assert is_reverted(key, known) is expected

@@ -10,7 +10,9 @@ from nyl.engine.rules.declarations import (
     RecordedKinds,
     decide_policy,
     find_lineage,
+    follows_source,
     selected_declaration,
+    spared_since,
 )
 from nyl.engine.rules.holds import apply_hold
 from nyl.project.units import DeletionPolicy
@@ -209,3 +211,27 @@ def test_a_unit_is_not_torn_down_without_its_driver():
 )
 def test_only_a_unit_that_reports_digests_can_be_stopped_by_its_plan(document, expected):
     assert KINDS.reports_digest(document) is expected
+
+
+@table(
+    "document, since, follows",
+    {
+        "active": (desired(spared_since="a"), None, True),
+        "spared": (desired(lifecycle=LifecycleState.RETAINED, spared_since="a"), "a", True),
+        "spared, then retained": (
+            desired(lifecycle=LifecycleState.RETAINED, spared_since="a", resolved_spec={"deletionPolicy": "Retain"}),
+            None,
+            False,
+        ),
+        "torn down": (replace(desired(), unit=replace(desired().unit, uid=None)), None, False),
+    },
+)
+def test_a_spared_unit_follows_the_source_until_it_is_retained_or_torn_down(document, since, follows):
+    assert (spared_since(document), follows_source(document)) == (since, follows)
+
+
+@pytest.mark.parametrize(("retries", "policy"), [(False, RecoveryPolicy.MANUAL), (True, RecoveryPolicy.CONVERGE)])
+def test_only_a_preview_repeats_a_script_that_is_not_idempotent(retries, policy):
+    kinds = RecordedKinds(lambda _unit: COMMAND, retries=retries)
+    document = desired(resolved_spec={"command": ["up"], "teardown": {"command": ["down"]}})
+    assert (kinds.recovery(document), kinds.teardown_recovery(document)) == (policy, policy)

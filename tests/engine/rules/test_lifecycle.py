@@ -11,6 +11,7 @@ from nyl.engine.rules.lifecycle import (
     decide_lifecycle,
     is_partly_removed,
     is_permitted,
+    is_tombstone,
     successor_of,
     with_successor,
     without_teardown,
@@ -167,3 +168,27 @@ def test_a_unit_is_partly_removed_once_its_teardown_had_effects(document, known,
 )
 def test_a_returning_unit_loses_only_its_teardowns_condition(known, condition):
     assert without_teardown_condition(known).condition == condition
+
+
+@table(
+    "document, expected",
+    {
+        "active": (ACTIVE, False),
+        "retained": (RETAINED, True),
+        "held": (apply_hold(ACTIVE, HOLD), False),
+        "retained, then held": (apply_hold(RETAINED, HOLD), True),
+        "retained and held, with a teardown": (replace(apply_hold(RETAINED, HOLD), deletion=REQUESTED.deletion), False),
+    },
+)
+def test_a_tombstone_is_a_retained_unit_without_a_teardown(document, expected):
+    assert is_tombstone(document) is expected
+
+
+@table("document", {"dropped": None, "held": replace(HELD, deletion=OMITTED.deletion)})
+def test_only_a_deleting_unit_records_a_successor(document):
+    move = LifecycleTransition(LifecycleChange.KEPT, document)
+    assert with_successor(move, "store") == move
+
+
+def test_a_unit_that_leaves_with_a_successor_is_still_reported_as_leaving():
+    assert with_successor(LifecycleTransition(LifecycleChange.LEFT, OMITTED), "store").change is LifecycleChange.LEFT

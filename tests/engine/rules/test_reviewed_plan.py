@@ -1,5 +1,7 @@
 """Which fresh plans a reviewed plan covers."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from nyl.core.canonical import digest, keyed_digest
@@ -10,6 +12,7 @@ from nyl.engine.rules.permissions import Ceiling, Consent, Permission, allowed_c
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedUnit,
+    ShownUnit,
     _Preview,
     change_limit,
     incarnation_digest,
@@ -19,7 +22,7 @@ from nyl.engine.rules.reviewed_plan import (
     review_execution,
 )
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
-from tests.engine.builders import OTHER_KEY, desired
+from tests.engine.builders import KEY, OTHER_KEY, desired
 from tests.engine.rules.tables import table, with_identity
 
 _ACTIONS = {action.value for action in ResourceAction}
@@ -283,3 +286,35 @@ SEEN = Consent(teardown=True)
 )
 def test_a_teardown_waits_until_a_person_has_seen_it(review, seen, reports_digest, expected):
     assert _result(limit_teardown_to_shown(review, seen, reports_digest=reports_digest)) == expected
+
+
+DELETED = _changes("delete")
+
+
+@table(
+    "verdict, destructions, resources, shown",
+    {
+        "a teardown": (Action.TEARDOWN, 0, None, ShownUnit("teardown")),
+        "a harmless plan": (Action.EXECUTE, 0, None, ShownUnit()),
+        "a deletion with an address": (Action.EXECUTE, 1, DELETED, ShownUnit(resources=DELETED)),
+        "a deletion without an address": (Action.EXECUTE, 1, None, ShownUnit(change_digest=OTHER_KEY)),
+    },
+)
+def test_a_person_accepts_only_the_destruction_that_was_shown(verdict, destructions, resources, shown):
+    unit = SimpleNamespace(verdict=verdict, destructions=destructions, resources=resources, change_digest=OTHER_KEY)
+    assert ShownUnit.of(unit) == shown
+    assert shown.consent.teardown is (verdict is Action.TEARDOWN)
+
+
+@table(
+    "shown, planned, is_covered",
+    {
+        "the same deletion": (ShownUnit(resources=DELETED), ShownUnit(resources=DELETED), True),
+        "a new deletion": (ShownUnit(), ShownUnit(resources=DELETED), False),
+        "a new teardown": (ShownUnit(), ShownUnit("teardown"), False),
+        "an execution instead of a teardown": (ShownUnit("teardown"), ShownUnit(), True),
+        "another digest": (ShownUnit(change_digest=KEY), ShownUnit(change_digest=OTHER_KEY), False),
+    },
+)
+def test_a_shown_plan_covers_no_further_destruction(shown, planned, is_covered):
+    assert shown.covers(planned) is is_covered

@@ -240,3 +240,39 @@ def test_units_that_wait_only_for_deleted_units_are_deleted_in_the_same_run() ->
         "deeper": behind("stuck"),
     }
     assert queued_deletions(decisions) == {"middle", "below"}
+
+
+@table(
+    "case, needs_approvals, expected",
+    {
+        "automatic": (facts(), True, (False, False)),
+        "manual": (facts(policy=BY_KEY), True, (True, False)),
+        "manual, in a preview": (facts(policy=BY_KEY), False, (False, False)),
+        "its driver plans": (facts(has_plan=True), True, (False, True)),
+        "it was planned again": (facts(replanned=OTHER_KEY), True, (True, True)),
+    },
+)
+def test_a_stop_tells_whether_the_teardown_needs_an_approval_and_has_a_plan(case, needs_approvals, expected):
+    grant = decide_teardown(case, allow_teardown=False, needs_approvals=needs_approvals).stop.lifted_by
+    assert (grant.approval, grant.has_plan) == expected
+
+
+@table(
+    "case, has_grant",
+    {
+        "unpermitted": (facts(), True),
+        "unapproved": (facts(REQUESTED, policy=BY_KEY), True),
+        "behind a consumer": (facts(REQUESTED, consumers=WEB), False),
+        "not in the reviewed plan": (facts(review=UNREVIEWED), False),
+    },
+)
+def test_a_stop_offers_options_only_if_they_would_start_the_teardown(case, has_grant):
+    assert (decide_teardown(case, allow_teardown=False).stop.lifted_by is not None) is has_grant
+
+
+def test_a_ready_teardown_has_no_stop():
+    assert decide_teardown(facts(), allow_teardown=True).stop is None
+
+
+def test_a_started_teardown_is_not_spared_for_a_retained_consumer():
+    assert decide_teardown(facts(STARTED, spared_for=WEB), allow_teardown=False).status is TeardownStatus.READY

@@ -151,3 +151,20 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
         "denied": TeardownDecision(TeardownStatus.READY),
     }
     assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later", "twin"}
+
+
+def test_a_request_keeps_the_hold_of_a_unit_that_is_already_torn_down():
+    document = replace(HELD, unit=replace(HELD.unit, uid=None))
+    assert with_teardown_request(document, HELD_AFTER, TEARDOWN) == document
+
+
+def test_a_repeated_request_keeps_an_earlier_confirmation():
+    confirmed = with_teardown_request(ACTIVE, TeardownIntent(replace(ASKED, confirm_removed=True)), TEARDOWN)
+    unconfirmed = with_teardown_request(ACTIVE, NAMED, TEARDOWN)
+    assert with_teardown_request(confirmed, NAMED, TEARDOWN).deletion.requested.confirm_removed
+    assert not with_teardown_request(unconfirmed, NAMED, TEARDOWN).deletion.requested.confirm_removed
+
+
+@table("document", {"no document": None, "no request": deleting(hold=True)})
+def test_only_a_requested_hold_outlasts_a_teardown(document):
+    assert after_removal(document) is None
