@@ -12,7 +12,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.rules.attempts import attempts_of, may_exist, teardown_inputs
-from nyl.engine.rules.twins import both_steps_read, have_claims, teardown_reads
+from nyl.engine.rules.twins import both_steps_read, have_claims, teardown_reads, teardown_text
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 
@@ -142,12 +142,12 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
 def lacks_own_name(teardown: Teardown) -> bool:
     """Return whether a teardown receives the preview's name neither from its inputs nor from its outputs."""
     document = teardown.unit.document
-    received: list[Data] = [teardown_inputs(document.resolved_spec)]
+    received = teardown_text(document.resolved_spec)
     if teardown.reads("NYL_RECEIPT"):
-        received.append(teardown.unit.outputs)
+        received += str(teardown.unit.outputs)
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
     name = r"[\W_]?".join(map(re.escape, document.unit.environment.split("-")))
-    has_name = re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", str(received), re.IGNORECASE)
+    has_name = re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", received, re.IGNORECASE)
     return not (has_name or teardown.reads("NYL_ENVIRONMENT"))
 
 

@@ -57,7 +57,12 @@ def reads_own_name(leaving: DesiredUnit, other: UnitAddress) -> bool:
 
 def teardown_reads(spec: Data, variable: str) -> bool:
     """Return whether a script's teardown uses a variable for more than a message."""
-    return any(variable in _MESSAGE.sub("", text) for text in _strings(teardown_inputs(spec)))
+    return variable in teardown_text(spec)
+
+
+def teardown_text(spec: Data) -> str:
+    """Return the strings in a script's teardown inputs, without its messages."""
+    return "\n".join(_MESSAGE.sub("", text) for text in _strings(teardown_inputs(spec)))
 
 
 def both_steps_read(spec: Data, variable: str) -> bool:

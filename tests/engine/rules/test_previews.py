@@ -51,6 +51,7 @@ def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declare
         "with the name": (teardown(teardown="dropdb shop-pr-7"), False),
         "with the name in another form": (teardown(teardown="dropdb shop_pr_7"), False),
         "with the name of another preview": (teardown(teardown="dropdb shop-pr-70"), True),
+        "with the name in a message": (teardown(teardown="echo removing pr-7; dropdb other"), True),
         "with the name in a file": (teardown((), ENVIRONMENT, teardown="./down.sh"), False),
         "with the name in an output": (teardown((), RECEIPT, teardown="./down.sh", outputs={"id": "pr-7"}), False),
         "with an output that is not read": (teardown(teardown="./down.sh", outputs={"id": "pr-7"}), True),
