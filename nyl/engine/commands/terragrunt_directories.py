@@ -19,7 +19,7 @@ from nyl.units.terraform.analysis.terragrunt_exclusions import is_always_exclude
 from nyl.units.terraform.discovery import source_files
 from nyl.units.terraform.terragrunt import unit_directories
 
-_FIX = Sentence("run ", command("discover", write=True), ", or add the directory to .terragrunt-excludes")
+_FIX = Sentence("run ", command("discover", write=True), ", delete the directory, or add it to .terragrunt-excludes")
 
 
 def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[Diagnostic]:

@@ -17,11 +17,11 @@ from nyl.engine.prepare.units import is_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit
-from nyl.units.inputs import Inputs
+from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.sources import source_field
 from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt_config import UNIT_FILES, TerragruntConfig
-from nyl.units.terraform.analysis.terragrunt_exclusions import ALLOW_TEARDOWN, find_exclusion
+from nyl.units.terraform.analysis.terragrunt_exclusions import ALLOW_TEARDOWN, find_exclusion, listed_exclusion
 from nyl.units.terraform.inputs import SOURCE
 
 
@@ -51,6 +51,8 @@ def _directory_at(
     tree = reader.tree(content)
     directory = tree.resolve(content.rooted(source.path)).path
     if directory is None or not any(tree.is_file(posixpath.join(directory, file)) for file in UNIT_FILES):
+        if listed := listed_exclusion(tree, content.rooted(source.path)):
+            raise _excluded_error(document, listed)
         return None
 
     # A new block may read a variable that the recorded spec does not pass to Terragrunt.
@@ -60,8 +62,13 @@ def _directory_at(
     if exclusion is None:
         return CurrentDirectory(source.path, None)
     if exclusion.is_certain:
-        message = f"Unit {name} of {environment.name} is not torn down, because of {exclusion.setting}."
-        raise NylError(Code.UNIT_HELD, message, ALLOW_TEARDOWN)
+        raise _excluded_error(document, exclusion)
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
     contents = UnitContents(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
     return CurrentDirectory(source.path, plan_checkouts(contents, reader.read([contents])[name]))
+
+
+def _excluded_error(document: DesiredUnit, exclusion: Exclusion) -> NylError:
+    unit = document.unit
+    message = f"Unit {unit.name} of {unit.environment} is not torn down, because of {exclusion.setting}."
+    return NylError(Code.UNIT_HELD, message, ALLOW_TEARDOWN)

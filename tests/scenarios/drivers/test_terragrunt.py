@@ -160,6 +160,8 @@ def test_a_freeze_after_the_deployment_stops_a_teardown(world):
     world.remove("units/dev/db.yaml").commit()
     assert "the entry at .terragrunt-excludes:1" in world.report("plan", "-e", "dev", exits=2).stdout
     assert "NYL-UNIT-HELD" in world.report("reconcile", "-e", "dev", "--allow-teardown", exits=2).codes
+    world.remove("dev/db/terragrunt.hcl").commit()
+    assert "NYL-UNIT-HELD" in world.report("reconcile", "-e", "dev", "--allow-teardown", exits=2).codes
 
     world.remove(".terragrunt-excludes")
     world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude('run_cmd("echo", "y") == "y"'))).commit()

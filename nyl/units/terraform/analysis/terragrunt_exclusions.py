@@ -24,9 +24,13 @@ def find_exclusion(config: TerragruntConfig, command: str = "apply") -> Exclusio
     block = _block_exclusion(config, command)
     if block is not None and block.is_certain:
         return block
-    for location in _matching_filters(config.reads.tree, config.directory):
-        return Exclusion(f"the entry at {location}")
-    return block
+    return listed_exclusion(config.reads.tree, config.directory) or block
+
+
+def listed_exclusion(tree: SourceTree, directory: str) -> Exclusion | None:
+    """Return the entry of an excludes or filters file that matches a directory, which need not exist."""
+    location = next(_matching_filters(tree, directory), None)
+    return Exclusion(f"the entry at {location}") if location else None
 
 
 def is_always_excluded(tree: SourceTree, directory: str) -> bool:
