@@ -25,9 +25,7 @@ _RESOURCE = "applications.v1alpha1.argoproj.io"
 _BATCH_SIZE = 50
 """All names must fit on kubectl's command line."""
 _FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS, _PAUSE_FACTOR = 0.5, 5.0, 1.3
-_ACCESS = (
-    "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.passthrough` if you use it"
-)
+_ACCESS = "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
 
 
 class QueryFailed(Exception):
