@@ -17,6 +17,7 @@ from tests.support.worlds.world import World
 
 DB = desired("db")
 APP = desired("app", spec={"dependsOn": [{"unit": "db", "environment": "dev"}]})
+UNSTARTED = replace(APP, attempts=Attempts())
 SUCCEEDED = observed("app", receipt())
 UNREADABLE = NylError(Code.REMOTE_UNAVAILABLE, "The remote is unreachable.", "try again")
 
@@ -49,10 +50,10 @@ def dependents(project, producer, other) -> ForeignDependents:
     ("producer", "other", "users"),
     {
         "a deployed consumer": (DB, edge((APP, SUCCEEDED)), ["app"]),
-        "a consumer that never started": (DB, edge((replace(APP, attempts=Attempts()), None)), []),
+        "a consumer that never started": (DB, edge((UNSTARTED, None)), []),
         "a consumer of another unit": (desired("cache"), edge((APP, SUCCEEDED)), []),
         "a consumer of a former name": (desired("store", former_names=("db",)), edge((APP, SUCCEEDED)), ["app"]),
-        "a killed run with a result": (DB, edge(runs=killed(APP, left={"app": checkpoint(SUCCEEDED)})), ["app"]),
+        "a killed run with a result": (DB, edge(runs=killed(UNSTARTED, left={"app": checkpoint(SUCCEEDED)})), ["app"]),
         "a killed run without a result": (DB, edge((desired("app"), SUCCEEDED), runs=killed(APP)), ["app"]),
         "a killed teardown": (DB, edge((None, SUCCEEDED), runs=killed(replace(APP, deletion=OMISSION))), []),
         "an unreadable state": (DB, UNREADABLE, [None]),
