@@ -46,12 +46,12 @@ class Teardown(Struct, frozen=True):
 
     unit: Deployed
     command_lines: tuple[str, ...] = ()
-    """The lines of the command's files that contain a `NYL_*` variable."""
+    """The lines of the command's files that may read a variable."""
     teardown_lines: tuple[str, ...] = ()
 
     def reads(self, variable: str) -> bool:
         """Return whether the teardown uses a variable, in its spec or in its files."""
-        return teardown_reads(self._with_files, variable)
+        return re.search(rf"\b{re.escape(variable)}\b", teardown_text(self._with_files)) is not None
 
     def selects_by(self, variable: str, other: Data) -> bool:
         """Return whether a name can select other resources than those of the spec `other`. Both steps must use it."""
@@ -140,11 +140,13 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
 
 
 def lacks_own_name(teardown: Teardown) -> bool:
-    """Return whether a teardown receives the preview's name neither from its inputs nor from its outputs."""
+    """Return whether the preview's name occurs neither in a teardown's step nor in anything that the step reads."""
     document = teardown.unit.document
-    received = teardown_text(document.resolved_spec)
-    if teardown.reads("NYL_RECEIPT"):
-        received += str(teardown.unit.outputs)
+    spec = document.resolved_spec
+    variables = (spec.get("env") or {}).get("values") or {}
+    carried = {**variables, "NYL_INPUTS": spec.get("values"), "NYL_RECEIPT": teardown.unit.outputs}
+    read = [value for variable, value in carried.items() if teardown.reads(variable)]
+    received = f"{teardown_text({'teardown': spec.get('teardown')})} {read}"
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
     name = r"[\W_]?".join(map(re.escape, document.unit.environment.split("-")))
     has_name = re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", received, re.IGNORECASE)

@@ -32,6 +32,7 @@ _SCRIPT_SUFFIXES = (".sh", ".bash", ".zsh", ".mk", ".py", ".rb", ".pl", ".js", "
 _COMMENT = re.compile(r"(^|\s)#.*")
 _COMPUTED_DIRECTORY = re.compile(r"""(\$\w+|[})"'])(?<![\s=(]["'])/""")
 """The start of a path such as `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`."""
+_VARIABLE = re.compile(r"\$|\b[A-Z][A-Z0-9_]+\b")
 _WORD = re.compile(r"[\w./@+-]+")
 _MAIN_MODULE = re.compile(r"python[\d.]*\s+-m\s+([\w.]+)")
 _IMPORT = re.compile(r"^[ \t]*from \.*([\w.]*) import (\([^)]*|.*)", re.MULTILINE)
@@ -77,14 +78,14 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     @property
     def step_lines(self) -> tuple[str, ...]:
-        """The lines with a `NYL_*` variable in the files that `verify` or `teardown` may use."""
+        """The lines that may read a variable, in the files that `verify` or `teardown` may use."""
         # A tool such as `docker compose` reads a declared file without naming it.
         configuration = (file for file in self._files(self.declared) if not self._is_script(file))
         return self._variable_lines({*self._step_paths, *configuration})
 
     @property
     def command_lines(self) -> tuple[str, ...]:
-        """The lines with a `NYL_*` variable in the files that `command` uses."""
+        """The lines that may read a variable, in the files that `command` uses."""
         return self._variable_lines(self._command_paths)
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
@@ -97,7 +98,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return StepChanges(changed, missing, tuple(sorted(undeployed)))
 
     def _variable_lines(self, paths: Iterable[str]) -> tuple[str, ...]:
-        found = self.tree.parse("variable-lines/1", self._files(paths), _variable_lines)
+        found = self.tree.parse("variable-lines/2", self._files(paths), _variable_lines)
         return tuple(line for lines in found.values() for line in lines)
 
     def _changed_shared_files(self, recorded: SourceTree) -> set[str]:
@@ -245,8 +246,8 @@ def _script_paths(script: str, directory: str) -> Iterator[str]:
 
 
 def _variable_lines(content: bytes) -> list[str]:
-    code = _COMMENT.sub(r"\1", content.decode(errors="replace"))
-    return [line for line in code.splitlines() if "NYL_" in line]
+    code = "" if b"\0" in content else _COMMENT.sub(r"\1", content.decode(errors="replace"))
+    return [line for line in code.splitlines() if _VARIABLE.search(line)]
 
 
 def _script_words(content: bytes) -> list[str]:

@@ -6,6 +6,7 @@ from tests.engine.rules.tables import table, with_identity, with_spec
 
 SPEC = {"command": "createdb shop", "teardown": "dropdb shop"}
 ENVIRONMENT, UNIT = ("db-$NYL_ENVIRONMENT",), ("db-$NYL_UNIT",)
+NAMED = {"env": {"values": {"NS": "pr-7"}}, "values": {"name": "pr-7"}}
 RECEIPT = ("dropdb $(jq .id $NYL_RECEIPT)",)
 
 
@@ -52,6 +53,10 @@ def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declare
         "with the name in another form": (teardown(teardown="dropdb shop_pr_7"), False),
         "with the name of another preview": (teardown(teardown="dropdb shop-pr-70"), True),
         "with the name in a message": (teardown(teardown="echo removing pr-7; dropdb other"), True),
+        "with the name in unread inputs": (teardown(teardown="dropdb DNS", **NAMED), True),
+        "with the name in a variable": (teardown(teardown="dropdb $NS", **NAMED), False),
+        "with the name in a variable of a file": (teardown((), ("rm $NS",), teardown="./down.sh", **NAMED), False),
+        "with the name in the values": (teardown(teardown="./down.sh $NYL_INPUTS", **NAMED), False),
         "with the name in a file": (teardown((), ENVIRONMENT, teardown="./down.sh"), False),
         "with the name in an output": (teardown((), RECEIPT, teardown="./down.sh", outputs={"id": "pr-7"}), False),
         "with an output that is not read": (teardown(teardown="./down.sh", outputs={"id": "pr-7"}), True),
