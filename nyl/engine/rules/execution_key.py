@@ -215,7 +215,9 @@ def changed_inputs(
     else:
         old, new = recorded.resolved_spec, spec
         if recorded.inputs.fingerprint != inputs.fingerprint:
-            other.insert(0, "the fingerprint's output changed")
+            # A driver that completes its spec by rendering supplies the fingerprint itself.
+            subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
+            other.insert(0, f"{subject} changed")
         other += _dependencies(dependency_keys(old), dependency_keys(new))
         if not other and (reason := rerun_reason(inputs, receipt)):
             other.append(reason)
