@@ -58,7 +58,7 @@ def test_a_changed_values_file_publishes_again(world: PublicationWorld) -> None:
         assert world.reconcile().verdicts()["kubernetes"] == "executed"
         assert f"text: {text}" in world.published()
     world.write("values/web.yaml", "text: third\n").commit()
-    assert "the target's source files changed" in world.nyl("plan", "-e", "dev", exits=2).stdout
+    assert "the target's source files changed" in world.nyl("plan", "-e", "dev").stdout
 
 
 def test_a_manual_edit_is_drift_that_the_next_reconcile_repairs(world: PublicationWorld) -> None:
