@@ -192,3 +192,8 @@ def test_only_a_deleting_unit_records_a_successor(document):
 
 def test_a_unit_that_leaves_with_a_successor_is_still_reported_as_leaving():
     assert with_successor(LifecycleTransition(LifecycleChange.LEFT, OMITTED), "store").change is LifecycleChange.LEFT
+
+
+def test_a_declaration_does_not_cancel_a_decommission():
+    document = deleting(reason=DeletionReason.DECOMMISSION)
+    assert decide_lifecycle(document, SAME, LeavingEffect.TEARDOWN).document == document
