@@ -85,7 +85,7 @@ class TerragruntSources:
             opened |= links.submodules
             key = (content.repository, content.commit, opened)
             if key not in self._trees:
-                self._trees[key] = _with_submodules(workspace, content, tree, opened)
+                self._trees[key] = with_submodules(workspace, content, tree, opened)
             links = _read(unit, self._trees[key], path)
         return links.found
 
@@ -103,7 +103,7 @@ def _in_repository(url: str | None, link: Link) -> Link:
     return Link(link.name, link.location, qualified_directory(url, link.directory))
 
 
-def _with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
+def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
     """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
     assert content.clones is not None
     entries = dict(tree.entries.items())

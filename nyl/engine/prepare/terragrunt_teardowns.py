@@ -13,10 +13,12 @@ from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.inputs import InputReader, UnitContents
 from nyl.engine.prepare.recorded_units import CurrentDirectory, as_checked
 from nyl.engine.prepare.sources import Source, UnitSources, repository_url
+from nyl.engine.prepare.terragrunt_sources import with_submodules
 from nyl.engine.prepare.units import is_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit
+from nyl.units.commands.named_files import submodule_of
 from nyl.units.inputs import Exclusion, Inputs
 from nyl.units.sources import source_field
 from nyl.units.terraform.analysis.configuration import RootVariables
@@ -49,10 +51,13 @@ def _directory_at(
     objects = workspace.objects if source.revision is None else sources.remotes[url].objects
     reader = InputReader(workspace.cache, {workspace.repository: workspace.objects, content.repository: objects})
     tree = reader.tree(content)
-    directory = tree.resolve(content.rooted(source.path)).path
+    path = content.rooted(source.path)
+    if submodule := submodule_of(tree, tree.resolve(path).path or path):
+        tree = with_submodules(workspace, content, tree, {submodule})
+    directory = tree.resolve(path).path
     if directory is None or not any(tree.is_file(posixpath.join(directory, file)) for file in UNIT_FILES):
-        if listed := listed_exclusion(tree, content.rooted(source.path)):
-            raise _excluded_error(document, listed)
+        if listed := listed_exclusion(tree, path):
+            raise _excluded_error(environment, name, listed)
         return None
 
     # A new block may read a variable that the recorded spec does not pass to Terragrunt.
@@ -62,13 +67,13 @@ def _directory_at(
     if exclusion is None:
         return CurrentDirectory(source.path, None)
     if exclusion.is_certain:
-        raise _excluded_error(document, exclusion)
+        raise _excluded_error(environment, name, exclusion)
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
     contents = UnitContents(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
     return CurrentDirectory(source.path, plan_checkouts(contents, reader.read([contents])[name]))
 
 
-def _excluded_error(document: DesiredUnit, exclusion: Exclusion) -> NylError:
-    unit = document.unit
-    message = f"Unit {unit.name} of {unit.environment} is not torn down, because of {exclusion.setting}."
-    return NylError(Code.UNIT_HELD, message, ALLOW_TEARDOWN)
+def _excluded_error(environment: Environment, unit: str, exclusion: Exclusion) -> NylError:
+    message = f"Unit {unit} of {environment.name} is not torn down, because of {exclusion.setting}."
+    promote = "; if that setting was promoted, promote the change too" if environment.source.promotion_path else ""
+    return NylError(Code.UNIT_HELD, message, ALLOW_TEARDOWN + promote)

@@ -276,11 +276,14 @@ def check_decommission(
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
     """Return the commits that are current for `nyl teardown`: the one that a reconcile would use, or its branch's tip.
 
-    If no reconcile may run from the checkout, the last reconciled commit also counts.
+    If no reconcile may run from the checkout, the last reconciled commit also counts. So does the checkout of a
+    promoted environment, because a freeze need not have been promoted.
     """
     remote, record = SourceRemote(workspace), ledger.snapshot.environment_record
     commit, is_allowed = _selected_commit(workspace, environment, ledger, None)
     commits = [commit] if commit and remote.has_commit(commit) else []
+    if environment.source.promotion_path and workspace.head and workspace.head not in commits:
+        commits.append(workspace.head)
     if commits and is_allowed:
         return _followed_tips(remote, environment, ledger, commits[0]) or commits
     return commits + ([record.source_commit] if record and remote.has_commit(record.source_commit) else [])

@@ -8,6 +8,7 @@ from tests.support.servers.s3 import serve_s3
 from tests.support.worlds import previews, terragrunt
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.terragrunt import declare, stack
+from tests.support.worlds.world import World
 
 ROOT = """
 locals { env = read_terragrunt_config(find_in_parent_folders("env.hcl")).locals }
@@ -178,6 +179,23 @@ def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(worl
     world.write("dev/db/terragrunt.hcl", stack("a")).commit()
     world.nyl("reconcile", "-e", "dev", "--allow-teardown")
     assert values(world, "db") == []
+
+
+def test_a_freeze_in_a_submodule_stops_a_teardown(world, tmp_path):
+    tools.tool("terragrunt"), tools.tool("tofu")
+    other = World(tmp_path / "other")
+    other.write("root.hcl", terragrunt.local_root(world.tmp)).write("module/main.tf", terragrunt.MODULE)
+    other.write("dev/db/terragrunt.hcl", stack("a")).commit()
+    world.git("config", "--global", "protocol.file.allow", "always")
+    world.git("submodule", "add", "-q", other.origin, "infra")
+    spec = {"source": {"path": "infra/dev/db"}, "terragrunt": True}
+    world.write("db.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "db", spec, {"environment": "dev"}))
+    terragrunt.environments(world, "dev").initialise("dev").reconcile()
+
+    other.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude("true"))).commit()
+    world.git("-C", "infra", "pull", "-q")
+    world.commit()
+    assert "NYL-UNIT-HELD" in world.report("teardown", "-e", "dev", "--all", exits=2).codes
 
 
 def test_an_exclusion_does_not_keep_a_preview(world):
