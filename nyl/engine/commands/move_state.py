@@ -345,7 +345,10 @@ class _UnitMove(Struct, frozen=True):
         unit, old, new = document.unit, document.unit.environment, target.environment
         select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
         if path := self.new.environment.source.promotion_path:
-            select += f"; then reconcile without --allow-teardown, and promote that commit with `nyl promote {path}`"
+            again = f", and repeat this move before you reconcile {new}"
+            select = Sentence(
+                select, "; then reconcile without --allow-teardown, run ", command("promote", path=path), again
+            )
         wanted = self.new.rendering.units.get(unit.name)
         recorded = target.desired.get(unit.name)
         if unit.uid is None or is_permitted(document):

@@ -146,7 +146,7 @@ class PreviewTeardowns(Struct, dict=True):
             owner = owner_of(teardown, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
-        return "it does not use the preview's name" if may_be_foreign(teardown, document) else None
+        return "it does not mention the preview's name" if may_be_foreign(teardown, document) else None
 
     def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:
         unit = Deployed(replace(version, unit=document.unit), self._observed[document.unit.name])
