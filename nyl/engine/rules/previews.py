@@ -114,6 +114,13 @@ def replaced_teardown_warning(before: Deployed, unit: RenderedUnit) -> Diagnosti
     return None
 
 
+def may_have_owner(teardown: Teardown) -> bool:
+    """Return whether `owner_of` is worth a fetch of the declared environments."""
+    spec = teardown.unit.document.spec
+    reads_name_alone = teardown.reads("NYL_ENVIRONMENT") and not teardown.selects_by("NYL_ENVIRONMENT", spec)
+    return bool(teardown.unit.outputs) or reads_name_alone or lacks_own_name(teardown)
+
+
 def owner_of(teardown: Teardown, declared: Iterable[Deployed]) -> UnitAddress | None:
     """Return the declared Command whose resources a preview's teardown would delete."""
     return next((other.address for other in declared if _deletes_resources_of(other, teardown)), None)

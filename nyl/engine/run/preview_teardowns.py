@@ -21,6 +21,7 @@ from nyl.engine.rules.previews import (
     Version,
     lacks_own_name,
     may_be_foreign,
+    may_have_owner,
     owner_of,
     versions_to_tear_down,
 )
@@ -141,11 +142,9 @@ class PreviewTeardowns(Struct, dict=True):
     def _reason_to_skip(self, version: DesiredUnit, document: DesiredUnit) -> str | None:
         """Return why the teardown of one of a Command's versions may delete another environment's resources."""
         teardown = self._teardown_of(version, document)
-        # Reading the declared environments takes a fetch, which a teardown with the preview's name rarely needs.
-        if lacks_own_name(teardown) or teardown.unit.outputs:
-            owner = owner_of(teardown, self._declared_commands)
-            if owner is not None:
-                return f"{owner} has the same teardown"
+        owner = owner_of(teardown, self._declared_commands) if may_have_owner(teardown) else None
+        if owner is not None:
+            return f"{owner} has the same teardown"
         return "it does not mention the preview's name" if may_be_foreign(teardown, document) else None
 
     def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:

@@ -123,9 +123,12 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     assert resources(project) == ["zone"]
 
 
-@pytest.mark.parametrize(("create", "exits"), [("mkdir -p db", 0), ("mkdir db", 3)])
-def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, exits):
-    unit(project, create, "rmdir db", name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
+@pytest.mark.parametrize(
+    ("create", "teardown", "exits"),
+    [("mkdir -p db", "rmdir db", 0), ("mkdir db", "rmdir db", 3), ("mkdir db", "rmdir db > $NYL_ENVIRONMENT.log", 3)],
+)
+def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, teardown, exits):
+    unit(project, create, teardown, name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
     up(project, exits=exits)
     assert down(project).verdicts("pr-7") == {"db": "released"}
     assert resources(project) == ["db"]
