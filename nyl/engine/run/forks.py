@@ -65,7 +65,7 @@ class Forks:
         return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.base))
 
     def adds_again(self, former: FormerUnit) -> bool:
-        """Return whether the source declares a released or moved unit anew, and not just from before it left."""
+        """Return whether the source added a released or moved unit again after it left."""
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
