@@ -8,6 +8,12 @@ from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, hook
 RETAIN = {"policy": "Retain"}
 
 
+def is_pruned(project):
+    # A race in Argo CD 3.4 can leave a deleted Application in its cache, which then blocks the project's finalizer
+    # until the controller restarts: https://github.com/argoproj/argo-cd/pull/29737
+    return project is None or "deletionTimestamp" in project["metadata"]
+
+
 def test_a_removed_group_runs_its_delete_hooks_before_its_workloads_and_project_go(world, argocd):
     web, db = world.of("web"), world.of("db")
     world.group(
@@ -29,7 +35,8 @@ def test_a_removed_group_runs_its_delete_hooks_before_its_workloads_and_project_
     assert argocd.get("persistentvolumeclaims", db, "data")
     argocd.settle("jobs", db, "backup")
     argocd.settle("jobs", db, "cleanup")
-    argocd.until(lambda: not argocd.api.get(f"{ARGO}/appprojects/{world.name}"), web, db)
+    argocd.until(lambda: not (argocd.application(web) or argocd.application(db)), web, db)
+    argocd.until(lambda: is_pruned(argocd.api.get(f"{ARGO}/appprojects/{world.name}")), world.catalog)
     assert argocd.uids(web, db).keys() == {web, db}
 
 
