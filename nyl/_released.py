@@ -15,20 +15,20 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.tool_result import ToolResult
+from nyl.engine.commands.forecasts import _explain_own_inputs
 from nyl.engine.commands.pre_push import CheckedProject
-from nyl.engine.commands.previews import _explain_own_inputs
 from nyl.engine.model.results import Action, AttestationReport, Explanation, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.removal.dependents import ledger_needs
+from nyl.engine.resolution.producers import ProducerReceipt, Unavailable
+from nyl.engine.resolution.resolver import _require_attestations
 from nyl.engine.rules.attestations import attestation_reports
 from nyl.engine.rules.conditions import _held_warning
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone
 from nyl.engine.run import run
-from nyl.engine.run.dependents import ledger_needs
-from nyl.engine.run.producers import ProducerReceipt, Unavailable
-from nyl.engine.run.resolver import _require_attestations
 from nyl.engine.run.transaction import DraftTransition, StateChange
 from nyl.git.worktree.checkouts import Watch, _start_watch
 from nyl.git.worktree.scans import Scan, Stamp

@@ -10,6 +10,7 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
+from nyl.engine.execution.work import AnyOutcome, RunFacts
 from nyl.engine.model.events import Event
 from nyl.engine.model.references import Dependent, dependency_order
 from nyl.engine.prepare.checkouts import SlotLayout, UnitCheckouts
@@ -17,17 +18,16 @@ from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironm
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit, ReferenceScope, Renderings, check_units
+from nyl.engine.removal.teardowns import LifecycleWork, TearDownUnit, kinds_of
+from nyl.engine.resolution.dead_runs import settle_without_keys
+from nyl.engine.resolution.producers import Unavailable
+from nyl.engine.resolution.resolver import ForeignProducer, InputsOf, Resolution, Resolver
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.takeover import take_over
 from nyl.engine.rules.teardown import Permissions
-from nyl.engine.run.agenda import AnyOutcome, RunFacts
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.dead_runs import settle_without_keys
-from nyl.engine.run.producers import Unavailable
-from nyl.engine.run.resolver import ForeignProducer, InputsOf, Resolution, Resolver
-from nyl.engine.run.teardowns import LifecycleWork, TearDownUnit, kinds_of
 from nyl.project.resources import (
     Admission,
     DriftRepair,

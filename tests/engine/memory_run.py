@@ -7,14 +7,14 @@ from typing import Any
 from unittest.mock import patch
 
 from nyl.engine.commands.reconcile import ReconcileRun
+from nyl.engine.execution.scheduler import Scheduler
+from nyl.engine.execution.work import RunFacts, RunOutcome
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.prepare.environment import PreparedEnvironment
-from nyl.engine.run.agenda import RunFacts, RunOutcome
+from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.resolver import Resolver
 from nyl.engine.run.run import Run
-from nyl.engine.run.scheduler import Scheduler
-from nyl.engine.run.teardowns import LifecycleWork
 from nyl.project.config import ProjectConfig
 from nyl.state.model.snapshot import Landed
 from nyl.units.outcomes import Outcome

@@ -11,7 +11,7 @@ from tests.support.worlds.trees import TreeWorld
 from tests.support.worlds.world import World
 
 NOT_NEEDED = {"git", "gitdb", "github", "requests", "jsonschema", "jinja2", "rich", "markdown_it"}
-MOST_MODULES_OF_A_PLAN = 218
+MOST_MODULES_OF_A_PLAN = 221
 _SCRIPT = "import sys; from nyl.cli.main import main; main(sys.argv[1:]); print('loaded:', *sys.modules)"
 
 
@@ -37,8 +37,8 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
     own = {name for name in modules(reconciled, "plan", "-e", "dev") if name.startswith("nyl.")}
     assert not own & {
         "nyl.state.leasing",
-        "nyl.engine.run.scheduler",
-        "nyl.engine.run.executions",
+        "nyl.engine.execution.scheduler",
+        "nyl.engine.execution.queues",
         "nyl.units.execution",
     }
     assert len(own) <= MOST_MODULES_OF_A_PLAN

@@ -15,14 +15,17 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.discover_environments import (
+from nyl.engine.commands.validate import file_diagnostics
+from nyl.engine.discovery.environments import (
     assign_environments,
     common_labels,
     directory_for,
     new_environments,
     placement_in,
 )
-from nyl.engine.commands.discover_units import (
+from nyl.engine.discovery.templates import enabled_environments, unit_yaml, with_enabled_environment
+from nyl.engine.discovery.terragrunt import terragrunt_kind
+from nyl.engine.discovery.units import (
     ExistingUnit,
     ProposedUnit,
     Proposer,
@@ -35,8 +38,6 @@ from nyl.engine.commands.discover_units import (
     validation_reviews,
     with_reviews,
 )
-from nyl.engine.commands.discover_yaml import enabled_environments, unit_yaml, with_enabled_environment
-from nyl.engine.commands.validate import file_diagnostics
 from nyl.engine.model.results import Report, ReportKind
 from nyl.engine.prepare.inputs import worktree_source_tree
 from nyl.engine.prepare.workspace import Workspace
@@ -46,6 +47,7 @@ from nyl.project.files.paths import check_no_symlink
 from nyl.project.loading.discovery import Project
 from nyl.project.parsing.envelopes import has_template_tags
 from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.terragrunt.directories import stack_directories
 from nyl.units.terraform.discovery import (
     AdoptionProblem,
     Role,
@@ -59,8 +61,6 @@ from nyl.units.terraform.discovery import (
 from nyl.units.terraform.layouts.deployments import Deployment, RootFacts
 from nyl.units.terraform.layouts.inference import infer_deployments, name_sources, prerequisites
 from nyl.units.terraform.layouts.reading import read_layout, read_root
-from nyl.units.terraform.terragrunt import stack_directories
-from nyl.units.terraform.terragrunt_discovery import terragrunt_kind
 
 _ANY_NAME = "_"
 """Stands for a new unit's file. Its real name is chosen later, so that it avoids the existing files."""

@@ -12,6 +12,7 @@ from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
+from nyl.engine.execution.work import RunFacts, desired_document
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
@@ -19,15 +20,14 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
 from nyl.engine.rules.permissions import Permission, check_change
 from nyl.engine.rules.teardown import TeardownStatus
-from nyl.engine.run.agenda import RunFacts, desired_document
-from nyl.engine.run.resolver import Resolution
 from nyl.engine.run.survey import Survey
-from nyl.engine.run.teardown_reports import Deletions
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import Enforcement
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
@@ -35,8 +35,8 @@ from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
 
 if TYPE_CHECKING:  # an empty plan does not import these
+    from nyl.engine.execution.executor import UnitExecutor
     from nyl.engine.model.policies import PolicyResult
-    from nyl.engine.run.executor import UnitExecutor
     from nyl.project.loading.discovery import Project
     from nyl.units.context import UnitContext
 
@@ -236,7 +236,7 @@ def collect_driver_plans(
     failed = {name: failure for name, failure in wanted.items() if isinstance(failure, Failed)}
     if not changes:
         return DriverPlans(environment, failed)
-    from nyl.engine.run.executor import open_executor
+    from nyl.engine.execution.executor import open_executor
 
     with open_executor(invocation, recorded) as executor:
         outcomes = yield from _plan_changes(executor, changes)
@@ -346,7 +346,7 @@ def _teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Planna
         return plan_teardown(unit.driver, resolved, context, receipt)
 
     def request(executor: "UnitExecutor") -> None:
-        from nyl.engine.run.new_claims import ClaimFinder
+        from nyl.engine.execution.new_claims import ClaimFinder
 
         commit = deletions.source_commit
         executor.claims.preview_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))

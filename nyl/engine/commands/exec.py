@@ -18,14 +18,14 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
+from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.holds import repair_of, require_repairable, same_configuration, with_repair, without_repair
-from nyl.engine.run.dead_runs import imported_state
-from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units, operate, take
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot

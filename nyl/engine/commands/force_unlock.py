@@ -11,6 +11,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import with_article
 from nyl.engine.commands.exec import ToolOutcome, run_unit_tool
+from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.invocation import Invocation
@@ -18,7 +19,6 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import state_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import predates_empty_secret_check
-from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import named_units
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.lease import assess_lease

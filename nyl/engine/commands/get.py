@@ -23,9 +23,9 @@ from nyl.engine.prepare.states import States, environment_named, selected_enviro
 from nyl.engine.prepare.units import uses_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.states import SettledStates
+from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.rules.attestations import attestations_data, unit_attestation_reports
 from nyl.engine.rules.drift import health_of
-from nyl.engine.run.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.run.survey import survey_environment
 from nyl.project.resources import PREVIEW_REFS, Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit, UnitAddress
@@ -220,7 +220,7 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
     environment = environment_named(workspace, name)
     rendering = workspace.worktree.render(environment)
     if uses_terragrunt(rendering):
-        from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
+        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
 
         derived = TerragruntEdges(workspace.worktree, worktree_source_tree(workspace), workspace.driver_of, workspace)
         rendering = derived.add(environment, rendering)

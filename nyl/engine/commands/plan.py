@@ -20,7 +20,9 @@ from nyl.engine.commands.driver_plans import (
     plannable_teardowns,
     withheld_warnings,
 )
-from nyl.engine.commands.previews import OUTSIDE, Forecast, Previews, explain
+from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
+from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
+from nyl.engine.execution.work import RunFacts, RunOutcome, step_warnings
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import (
     PlanRequest,
@@ -40,6 +42,19 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, selected_environments, undeclared_warnings
 from nyl.engine.prepare.units import uses_terragrunt
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.removal_checks import check_decommission, current_commits
+from nyl.engine.removal.teardown_reports import planned_deletions, planned_rest
+from nyl.engine.removal.teardown_warnings import (
+    preview_warnings,
+    rename_warnings,
+    request_warnings,
+    waiting_warnings,
+    with_rename_fixes,
+)
+from nyl.engine.removal.teardowns import lifecycle_work
+from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.rules.ancestry import tip_warning
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
@@ -47,23 +62,8 @@ from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_renam
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
-from nyl.engine.run.agenda import RunFacts, RunOutcome, step_warnings
-from nyl.engine.run.dead_runs import load_ledger
-from nyl.engine.run.leaving import leaving_warning
-from nyl.engine.run.producers import UpstreamOutcome
-from nyl.engine.run.removal_checks import check_decommission, current_commits
 from nyl.engine.run.reviews import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
-from nyl.engine.run.teardown_reports import planned_deletions, planned_rest
-from nyl.engine.run.teardown_warnings import (
-    preview_warnings,
-    rename_warnings,
-    request_warnings,
-    waiting_warnings,
-    with_rename_fixes,
-)
-from nyl.engine.run.teardowns import lifecycle_work
-from nyl.engine.run.unit_reports import condition_warnings, plan_verdict
 from nyl.project.resources import Enforcement, Environment
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import stored_location
@@ -382,7 +382,7 @@ def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iter
     workspace, proposal = invocation.workspace, request.source.proposal
     if not any(uses_terragrunt(each.rendering) for each in invocation.rendered.values()):
         return
-    from nyl.engine.commands.terragrunt_directories import missing_unit_warnings
+    from nyl.engine.discovery.missing_units import missing_unit_warnings
 
     if commit := invocation.snapshot_commit or (proposal.commit if proposal else workspace.head):
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)

@@ -14,7 +14,7 @@ from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceCh
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.run.leaving import leaving_warning
+from nyl.engine.removal.leaving import leaving_warning
 from nyl.git.config import comparable_url
 from nyl.git.history import fetch_merge_base, merge_commits
 from nyl.git.local_refs import known_default_branch

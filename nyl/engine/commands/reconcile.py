@@ -15,6 +15,18 @@ from nyl.core.diagnostics import NylError, Severity
 from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.engine.commands.deferred_teardowns import approvals_in_scope, finish_teardowns, first_pass
+from nyl.engine.execution.approvals import (
+    Approvable,
+    bind_approvals,
+    check_leaving,
+    check_named,
+    find_approvers,
+)
+from nyl.engine.execution.claims import claim_warnings
+from nyl.engine.execution.executor import UnitExecutor, open_executor
+from nyl.engine.execution.queues import Executions, Inspections, alternate_agendas, discard_inconclusive, resolve_again
+from nyl.engine.execution.scheduler import Scheduler
+from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome
 from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, environments_needed
@@ -25,32 +37,20 @@ from nyl.engine.prepare.promotions import Promotions, confirm_promotion, unappli
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.validation import has_claims
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.removal.teardowns import LifecycleWork, kinds_of, lifecycle_work
+from nyl.engine.resolution.producers import UpstreamOutcome
+from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.decision import RunRules
 from nyl.engine.rules.next_steps import RunOptions
 from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.teardown import Permissions, TeardownStatus
-from nyl.engine.run.agenda import Agenda, RunFacts, RunOutcome
-from nyl.engine.run.approvals import (
-    Approvable,
-    bind_approvals,
-    check_leaving,
-    check_named,
-    find_approvers,
-)
-from nyl.engine.run.claims import claim_warnings
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.executions import Executions, Inspections, alternate_agendas, discard_inconclusive, resolve_again
-from nyl.engine.run.executor import UnitExecutor, open_executor
-from nyl.engine.run.producers import UpstreamOutcome
-from nyl.engine.run.resolver import Resolver
 from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
 from nyl.engine.run.run import Run, cancelled_before_start_error
-from nyl.engine.run.scheduler import Scheduler
-from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.survey import resolve_environment
-from nyl.engine.run.teardowns import LifecycleWork, kinds_of, lifecycle_work
 from nyl.engine.run.transaction import Prelude, Transaction
 from nyl.engine.run.unit_options import unit_option_errors
 from nyl.git.partial_clones import hand_over
@@ -297,7 +297,7 @@ class ReconcileRun(Run):
         execute = partial(executor.execute, self._prepared)
         executions = Executions(facts, units, resolver, execute, self._only, self._fail_fast, executor.claims)
         if self._prepared.environment.is_preview:
-            from nyl.engine.run.new_claims import probe_claims
+            from nyl.engine.execution.new_claims import probe_claims
 
             executions = replace(executions, probe=partial(probe_claims, executor, self._prepared), is_preview=True)
         for agenda in alternate_agendas(inspections, executions):
@@ -307,7 +307,7 @@ class ReconcileRun(Run):
         names = self._resolver.recheckable()
         if not names:
             return False
-        from nyl.engine.run.rechecks import Rechecks
+        from nyl.engine.execution.rechecks import Rechecks
 
         rechecks = Rechecks(names, self._prepared, self._resolver, executor)
         if not scheduler.extend_lease(rechecks.timeout, self._resolver.ledger):

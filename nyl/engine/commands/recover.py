@@ -23,6 +23,7 @@ from nyl.engine.prepare.sources import decide_source
 from nyl.engine.prepare.states import environment_named, state_of
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.resolution.dead_runs import restore_run
 from nyl.engine.rules.attempts import attempts_of, has_attempt, last_success, with_known_attempts, without_attempts
 from nyl.engine.rules.attestations import checkpoint_changes
 from nyl.engine.rules.evidence import EvidenceCheckpoint, evidence_of, obsolete_evidence
@@ -34,7 +35,6 @@ from nyl.engine.rules.lifecycle import (
     without_teardown_condition,
 )
 from nyl.engine.rules.next_steps import unchanged_command
-from nyl.engine.run.dead_runs import restore_run
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,

@@ -15,22 +15,24 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
+from nyl.engine.execution.unit_reports import imported_report
+from nyl.engine.execution.work import RunFacts
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.declaration_history import RenameHistory
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import environment_named, runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.removal.twins import record_twins
+from nyl.engine.resolution.dead_runs import interrupted_commit, load_ledger
+from nyl.engine.resolution.producers import ForeignProducers, dependencies_of
 from nyl.engine.rules.decision import without_sensitive_values
 from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds
 from nyl.engine.rules.ledger import Ledger, with_renames
 from nyl.engine.rules.lifecycle import is_in_progress
 from nyl.engine.rules.takeover import describe_breaks
-from nyl.engine.run.agenda import RunFacts
 from nyl.engine.run.conclusion import ledger_transition
-from nyl.engine.run.dead_runs import interrupted_commit, load_ledger
-from nyl.engine.run.producers import ForeignProducers, dependencies_of
 from nyl.engine.run.transaction import (
     Actor,
     StateChange,
@@ -41,8 +43,6 @@ from nyl.engine.run.transaction import (
     operate,
     summary,
 )
-from nyl.engine.run.twins import record_twins
-from nyl.engine.run.unit_reports import imported_report
 from nyl.state.model.commit_message import SOURCE_COMMIT
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState
 from nyl.state.model.snapshot import Landed, StateSnapshot, Transition

@@ -17,10 +17,10 @@ from nyl.engine.model.requests import Selection, TeardownRequest, no_such_unit, 
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
 from nyl.engine.prepare.states import declared_environment, for_deletion, runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.evidence import obsolete_evidence
 from nyl.engine.rules.lifecycle import abandon_command
-from nyl.engine.run.dead_runs import imported_state
 from nyl.engine.run.transaction import (
     DraftTransition,
     StateChange,

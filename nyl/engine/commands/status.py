@@ -14,6 +14,7 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.status_inputs import survey_recorded
+from nyl.engine.execution.unit_reports import condition_warnings, status_verdict
 from nyl.engine.model.activity import Activity, Approvers, RecentRun
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, SourceChoice, StatusRequest
@@ -23,16 +24,15 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.states import ReadState, undeclared_warnings
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
+from nyl.engine.resolution.dead_runs import importable_runs, interrupted_commit
+from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import stored_failures
 from nyl.engine.rules.next_steps import redeploy_command
-from nyl.engine.run.dead_runs import importable_runs, interrupted_commit
-from nyl.engine.run.leaving import leaving_warning
-from nyl.engine.run.source_checks import check_source
 from nyl.engine.run.survey import Survey
-from nyl.engine.run.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
-from nyl.engine.run.unit_reports import condition_warnings, status_verdict
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource

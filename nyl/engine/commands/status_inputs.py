@@ -12,14 +12,14 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
+from nyl.engine.execution.executor import KeyInputs
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf
+from nyl.engine.resolution.dead_runs import importable_runs
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.rules.takeover import sort_runs
-from nyl.engine.run.dead_runs import importable_runs
-from nyl.engine.run.executor import KeyInputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.state.model.snapshot import StateSnapshot

@@ -14,6 +14,10 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
+from nyl.engine.execution.approvals import Approvable, bind_approvals, check_named, find_approvers
+from nyl.engine.execution.executor import UnitExecutor
+from nyl.engine.execution.unit_reports import condition_warnings, imported_report, why_not_started
+from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome, audit_details
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import TeardownRequest, no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
@@ -22,6 +26,13 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import watch_sources
 from nyl.engine.prepare.states import environment_named, for_deletion
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.removal.removal_checks import check_decommission, current_commits
+from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warnings
+from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
+from nyl.engine.removal.twins import moved_warning
+from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.source_checks import imported_record
 from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
 from nyl.engine.rules.ledger import Ledger, consumed_refs
@@ -35,20 +46,9 @@ from nyl.engine.rules.teardown import (
     rejected_teardowns,
     unknown_units,
 )
-from nyl.engine.run.agenda import Agenda, RunFacts, RunOutcome, audit_details
-from nyl.engine.run.approvals import Approvable, bind_approvals, check_named, find_approvers
 from nyl.engine.run.conclusion import ledger_transition
-from nyl.engine.run.dead_runs import load_ledger
-from nyl.engine.run.executor import UnitExecutor
-from nyl.engine.run.removal_checks import check_decommission, current_commits
 from nyl.engine.run.run import Run
-from nyl.engine.run.source_checks import imported_record
-from nyl.engine.run.teardown_reports import Deletions
-from nyl.engine.run.teardown_warnings import deletion_warnings, request_warnings
-from nyl.engine.run.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.run.transaction import Transaction, landed_section, summary
-from nyl.engine.run.twins import moved_warning
-from nyl.engine.run.unit_reports import condition_warnings, imported_report, why_not_started
 from nyl.project.resources import Environment
 from nyl.state.model.documents import (
     DeletionIntent,

@@ -196,7 +196,7 @@ def _missing_unit_warnings(
 ) -> tuple[Diagnostic, ...]:
     if not any(map(is_terragrunt, units)):
         return ()
-    from nyl.engine.commands.terragrunt_directories import missing_unit_warnings
+    from nyl.engine.discovery.missing_units import missing_unit_warnings
 
     return tuple(missing_unit_warnings(workspace, project, inputs.tree))
 

@@ -30,6 +30,7 @@ from nyl.engine.commands.verify_reports import (
     why_unverified,
     with_recorded_checks,
 )
+from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.requests import SourceChoice, VerifyRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import AttestationReport, EnvironmentReport, Finding, Report, ReportKind, UnitReport
 from nyl.engine.prepare.environment import checkout_warning
@@ -38,13 +39,12 @@ from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.states import runner_name, stored_artifact
 from nyl.engine.prepare.units import recovery_policy
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.attempts import predates_clone_checkouts, predates_empty_secret_check
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
 from nyl.engine.rules.next_steps import redeploy_command
-from nyl.engine.run.dead_runs import imported_state
-from nyl.engine.run.executor import open_executor
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import DriftRepair

@@ -354,7 +354,7 @@ def render_environment(
     rendering = project.render(committed)
     pinned = None
     if uses_terragrunt(rendering):
-        from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
+        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
 
         edges = TerragruntEdges.at(workspace, project, source.commit)
         rendering = edges.add(environment, rendering)

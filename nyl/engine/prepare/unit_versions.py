@@ -97,7 +97,7 @@ class UnitVersions:
         units, workspace = self.units_at(commit), self._workspace
         if not any(map(is_terragrunt, units.values())):
             return units
-        from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
+        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
 
         project = workspace.partial_project_at(commit)
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)

@@ -43,7 +43,7 @@ from nyl.units.completion import Expansion
 from nyl.units.driver import Driver
 
 if TYPE_CHECKING:
-    from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
+    from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
     from nyl.engine.prepare.workspace import Workspace
     from nyl.git.repository import Repository
     from nyl.units.source_tree import SourceTree
@@ -189,7 +189,7 @@ class ProjectCheck:
 
     @cached_property
     def _edges(self) -> "TerragruntEdges | None":
-        from nyl.engine.prepare.terragrunt_edges import TerragruntEdges
+        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
 
         if self._tree is None:
             return None

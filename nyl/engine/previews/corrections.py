@@ -16,9 +16,9 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import preview_environment
 from nyl.engine.prepare.units import CheckedUnit, completions
+from nyl.engine.resolution.producers import ForeignProducers, ProducerReceipt
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.run.producers import ForeignProducers, ProducerReceipt
 from nyl.project.units import SCRIPT_KIND, UnitAddress
 from nyl.state.model.documents import DesiredUnit
 

@@ -13,6 +13,8 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import TeardownConclusion, TeardownRun
+from nyl.engine.execution.executor import UnitExecutor
+from nyl.engine.execution.work import Agenda, RunFacts
 from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
@@ -24,15 +26,13 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
+from nyl.engine.removal.teardowns import lifecycle_work
+from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_own_version, without_attempts
 from nyl.engine.rules.claims import SEPARATE_PREVIEW
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import Permissions
-from nyl.engine.run.agenda import Agenda, RunFacts
-from nyl.engine.run.dead_runs import load_ledger
-from nyl.engine.run.executor import UnitExecutor
-from nyl.engine.run.teardowns import lifecycle_work
 from nyl.engine.run.transaction import Transaction
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.resources import Environment, StateLocation

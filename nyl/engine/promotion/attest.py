@@ -14,6 +14,7 @@ from nyl.core.ids import new_id
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
+from nyl.engine.execution.approvals import find_requester
 from nyl.engine.model.requests import ApprovalChoice, no_such_unit
 from nyl.engine.model.results import Report
 from nyl.engine.prepare.remotes import SourceRemote
@@ -24,7 +25,6 @@ from nyl.engine.promotion.states import SettledStates, scope_label
 from nyl.engine.rules.approvals import Approver, ApproverLookup
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import environment_names, merge_results
-from nyl.engine.run.approvals import find_requester
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,

@@ -17,6 +17,7 @@ from nyl.core.pointers import field_path
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, listed
 from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest, with_article
+from nyl.engine.execution.approvals import find_requester
 from nyl.engine.model.requests import PromotionChoice, Selection, select_environments
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.environment import PreparedEnvironment, render_environment
@@ -38,11 +39,10 @@ from nyl.engine.promotion.decision import (
 from nyl.engine.promotion.records import promotion_record, promotion_warnings
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledStates
+from nyl.engine.resolution.producers import ForeignProducers, Unavailable
 from nyl.engine.rules.approvals import Approver, ApproverLookup, ApproverQuery, ApproverSources
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import retry_command
-from nyl.engine.run.approvals import find_requester
-from nyl.engine.run.producers import ForeignProducers, Unavailable
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.engine.run.transaction import DraftTransition, StateChange, StateOperation, operate_on, report_of
 from nyl.git.config import Identity

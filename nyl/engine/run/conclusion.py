@@ -12,9 +12,35 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
+from nyl.engine.execution.attestation_reports import AttestationReports
+from nyl.engine.execution.recreations import recreation_warnings
+from nyl.engine.execution.unit_reports import (
+    RunEnd,
+    condition_warnings,
+    resolution_errors,
+    run_verdict,
+    unit_order,
+    why_not_started,
+)
+from nyl.engine.execution.work import (
+    RunFacts,
+    RunOutcome,
+    audit_details,
+    changed_without_running,
+    desired_document,
+    drift_repaired,
+    fetch_step_files,
+    new_artifacts,
+    step_warnings,
+    with_secret_ranges,
+)
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
+from nyl.engine.removal.leaving import find_leaving, leaving_warning, recorded_before
+from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardown_warnings import deletion_warnings, rename_warnings, with_rename_fixes
+from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.attestations import needs_write, settle
 from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit, without_sensitive_values
@@ -27,33 +53,7 @@ from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.takeover import describe_breaks
-from nyl.engine.run.agenda import (
-    RunFacts,
-    RunOutcome,
-    audit_details,
-    changed_without_running,
-    desired_document,
-    drift_repaired,
-    fetch_step_files,
-    new_artifacts,
-    step_warnings,
-    with_secret_ranges,
-)
-from nyl.engine.run.attestation_reports import AttestationReports
-from nyl.engine.run.leaving import find_leaving, leaving_warning, recorded_before
-from nyl.engine.run.recreations import recreation_warnings
-from nyl.engine.run.resolver import Resolution
-from nyl.engine.run.teardown_reports import Deletions
-from nyl.engine.run.teardown_warnings import deletion_warnings, rename_warnings, with_rename_fixes
 from nyl.engine.run.transaction import RunDescription, headline, landed_section, summary, trailers
-from nyl.engine.run.unit_reports import (
-    RunEnd,
-    condition_warnings,
-    resolution_errors,
-    run_verdict,
-    unit_order,
-    why_not_started,
-)
 from nyl.state.model.commit_message import INTERRUPTED_AT
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState
 from nyl.state.model.lease import needs_import

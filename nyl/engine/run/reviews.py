@@ -15,6 +15,7 @@ from nyl.core.canonical import digest
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
+from nyl.engine.execution.executor import Fingerprints, KeyInputs
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause
@@ -26,6 +27,10 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
+from nyl.engine.removal.removal_checks import deletion_policies
+from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.resolution.source_checks import newer_tip
 from nyl.engine.rules.ancestry import (
     Execution,
     PendingWork,
@@ -58,11 +63,6 @@ from nyl.engine.rules.reviewed_plan import (
     review_deletion,
     review_execution,
 )
-from nyl.engine.run.executor import Fingerprints, KeyInputs
-from nyl.engine.run.removal_checks import deletion_policies
-from nyl.engine.run.resolver import Resolver
-from nyl.engine.run.source_checks import newer_tip
-from nyl.engine.run.teardowns import LifecycleWork
 from nyl.git.objects import ObjectReader
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit

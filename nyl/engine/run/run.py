@@ -17,18 +17,18 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Sentence, command, preview_command
 from nyl.core.structs import replace
+from nyl.engine.execution.executor import UnitExecutor, open_executor
+from nyl.engine.execution.scheduler import Scheduler
+from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import runner_name
+from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
 from nyl.engine.rules.teardown import TeardownStatus
-from nyl.engine.run.agenda import Agenda, RunFacts, RunOutcome
-from nyl.engine.run.executor import UnitExecutor, open_executor
-from nyl.engine.run.scheduler import Scheduler
-from nyl.engine.run.teardowns import LifecycleWork
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, headline, summary, trailers
 from nyl.state.leasing.outage import SavedCopy
 from nyl.state.leasing.run_refs import Released

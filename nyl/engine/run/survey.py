@@ -8,6 +8,10 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
+from nyl.engine.execution.attestation_reports import AttestationReports
+from nyl.engine.execution.claims import claim_warnings
+from nyl.engine.execution.unit_reports import resolution_errors
+from nyl.engine.execution.work import RunFacts, RunOutcome
 from nyl.engine.model.results import Leaving
 from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.declaration_history import RenameHistory
@@ -15,28 +19,24 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.dependents import Needs, declared_readers
+from nyl.engine.removal.leaving import find_leaving, recorded_before
+from nyl.engine.removal.removal_checks import check_removals
+from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardowns import LifecycleWork, kinds_of, lifecycle_work
+from nyl.engine.removal.twins import record_twins
+from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.forks import Forks
+from nyl.engine.resolution.former_units import recall_former_units
+from nyl.engine.resolution.producers import ForeignProducers, UpstreamOutcome
+from nyl.engine.resolution.resolver import Resolution, Resolver
+from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.decision import DecisionStatus, RunRules
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import Permissions
-from nyl.engine.run.agenda import RunFacts, RunOutcome
-from nyl.engine.run.attestation_reports import AttestationReports
-from nyl.engine.run.claims import claim_warnings
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.dead_runs import load_ledger
-from nyl.engine.run.dependents import Needs, declared_readers
-from nyl.engine.run.forks import Forks
-from nyl.engine.run.former_units import recall_former_units
-from nyl.engine.run.leaving import find_leaving, recorded_before
-from nyl.engine.run.producers import ForeignProducers, UpstreamOutcome
-from nyl.engine.run.removal_checks import check_removals
-from nyl.engine.run.resolver import Resolution, Resolver
 from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
-from nyl.engine.run.source_checks import check_source
-from nyl.engine.run.teardown_reports import Deletions
-from nyl.engine.run.teardowns import LifecycleWork, kinds_of, lifecycle_work
-from nyl.engine.run.twins import record_twins
-from nyl.engine.run.unit_reports import resolution_errors
 from nyl.state.model.snapshot import StateSnapshot
 
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)

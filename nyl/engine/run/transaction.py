@@ -23,7 +23,7 @@ from nyl.engine.model.requests import units_by_environment
 from nyl.engine.model.results import AttestationStatus, EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.states import runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.run.dead_runs import restore_saved_runs
+from nyl.engine.resolution.dead_runs import restore_saved_runs
 from nyl.git.config import Identity
 from nyl.state.model import commit_message as transitions
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition

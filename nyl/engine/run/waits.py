@@ -6,10 +6,10 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import ProducerWait
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.resolution.producers import Unavailable
+from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.execution_key import changed_inputs, rerun_dependencies
 from nyl.engine.rules.retests import RetestMethod, has_own_result, retest_method
-from nyl.engine.run.producers import Unavailable
-from nyl.engine.run.resolver import Resolution
 from nyl.engine.run.survey import Survey
 from nyl.project.units import UnitAddress
 

@@ -23,7 +23,6 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.text import is_name
 from nyl.units.inputs import DeclaredSource
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform import terragrunt
 from nyl.units.terraform.analysis.configuration import (
     SUFFIXES,
     UNKNOWN,
@@ -39,7 +38,8 @@ from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import version_files
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, HclBlock
-from nyl.units.terraform.analysis.terragrunt_exclusions import is_always_excluded
+from nyl.units.terraform.analysis.terragrunt import directories as terragrunt
+from nyl.units.terraform.analysis.terragrunt.exclusions import is_always_excluded
 from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
 from nyl.units.terraform.inputs import unit_schema

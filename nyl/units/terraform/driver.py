@@ -121,7 +121,7 @@ class TerraformDriver:
     ) -> Iterable[Diagnostic]:
         """Check the module for `nyl validate`. `secrets` are the unit's variables from GitHub secrets."""
         if spec.get("terragrunt"):
-            from nyl.units.terraform.terragrunt_checks import spec_problems
+            from nyl.units.terraform.terragrunt.checks import spec_problems
 
             return [Diagnostic(Code.RESOURCE_INVALID, f"{problem}.", fix) for problem, fix in spec_problems(spec)]
         return exposed_secrets(spec, partial(read_module, tree, directory, self.program), secrets)

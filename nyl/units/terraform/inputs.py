@@ -118,7 +118,7 @@ def _discover(
     spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
 ) -> DiscoveredInputs:
     if spec.get("terragrunt"):
-        from nyl.units.terraform.analysis.terragrunt_inputs import discover_terragrunt_inputs
+        from nyl.units.terraform.analysis.terragrunt.inputs import discover_terragrunt_inputs
 
         return discover_terragrunt_inputs(spec, program, source, project)
     from nyl.units.terraform.analysis.input_discovery import discover_inputs

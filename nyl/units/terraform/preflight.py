@@ -54,7 +54,7 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
 
 def _terragrunt_preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
     """The module has not been downloaded yet, so any variable may be one of its inputs."""
-    from nyl.units.terraform.terragrunt_checks import read_config, withheld_by_terragrunt
+    from nyl.units.terraform.terragrunt.checks import read_config, withheld_by_terragrunt
 
     config = read_config(start.spec, context)
     withheld = withheld_variables(program, start, context.variables, lambda: Backend(*config.backend))

@@ -50,7 +50,7 @@ from nyl.units.terraform.binary import (
 from nyl.units.terraform.inputs import SOURCE
 
 if TYPE_CHECKING:
-    from nyl.units.terraform.terragrunt_session import TerragruntSession
+    from nyl.units.terraform.terragrunt.session import TerragruntSession
 
 _MAX_SOCKET_DIRECTORY = 80
 """Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
@@ -373,7 +373,7 @@ def _prepare(
 
 def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
     """Terragrunt assembles the module in its cache, so the module's directory is known only after `init`."""
-    from nyl.units.terraform.terragrunt_session import TerragruntSession
+    from nyl.units.terraform.terragrunt.session import TerragruntSession
 
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions

@@ -1,7 +1,7 @@
 """The exit codes and read-only behaviour of `nyl plan`."""
 
 from nyl.core.codes import Code
-from nyl.engine.commands.previews import OUTSIDE
+from nyl.engine.commands.forecasts import OUTSIDE
 from nyl.engine.model.requests import Proposal
 from tests.engine.projects import initialised, planned, reconciled, verdicts
 from tests.support.worlds.world import World

@@ -10,7 +10,7 @@ import pytest
 from nyl.core.ids import new_id
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import commit_identity
-from nyl.engine.run.producers import ForeignProducers, ProducerReceipt
+from nyl.engine.resolution.producers import ForeignProducers, ProducerReceipt
 from nyl.project.units import UnitAddress
 from nyl.state.leasing.acquire import RunRequest
 from tests.engine.builders import codes

@@ -8,6 +8,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recover import accept, retry
+from nyl.engine.execution.work import Ended, RunFacts, Started, condition_checkpoint, receipt_checkpoint
+from nyl.engine.removal.leaving import teardown_checkpoint
 from nyl.engine.rules.approvals import ApprovalSubject, approval_covers, missing_approval_reason
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit, permit_unevaluated
 from nyl.engine.rules.holds import (
@@ -21,8 +23,6 @@ from nyl.engine.rules.holds import (
     with_repair,
 )
 from nyl.engine.rules.permissions import Consent
-from nyl.engine.run.agenda import Ended, RunFacts, Started, condition_checkpoint, receipt_checkpoint
-from nyl.engine.run.leaving import teardown_checkpoint
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (

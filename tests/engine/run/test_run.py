@@ -8,8 +8,8 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit, worst
+from nyl.engine.execution.work import RunOutcome
 from nyl.engine.model.results import Result
-from nyl.engine.run.agenda import RunOutcome
 from nyl.engine.run.run import EarlyEnd
 
 RUN_REF = "refs/nyl/dev/runs/1"

@@ -7,9 +7,9 @@ import pytest
 from nyl.cli.shared.output import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
+from nyl.engine.execution.unit_reports import condition_warnings
 from nyl.engine.model.activity import RecentRun
 from nyl.engine.model.results import EnvironmentReport, UnitState
-from nyl.engine.run.unit_reports import condition_warnings
 from nyl.report.html import page as layout
 from nyl.report.html.page import html_text
 from tests.report.builders import section, unit

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from nyl.engine.discovery.terragrunt import TerragruntRoot, terragrunt_kind
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.outcomes import Failed, Removed
-from nyl.units.terraform.analysis.terragrunt_config import TerragruntConfig
-from nyl.units.terraform.analysis.terragrunt_inputs import discover_terragrunt_inputs
-from nyl.units.terraform.terragrunt_checks import config_problems, withheld_by_terragrunt
-from nyl.units.terraform.terragrunt_discovery import TerragruntRoot, terragrunt_kind
-from nyl.units.terraform.terragrunt_mocks import without_mocks
-from nyl.units.terraform.terragrunt_relay import copy_plan, for_saved_plan, with_relative_paths
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
+from nyl.units.terraform.analysis.terragrunt.inputs import discover_terragrunt_inputs
+from nyl.units.terraform.terragrunt.checks import config_problems, withheld_by_terragrunt
+from nyl.units.terraform.terragrunt.mocks import without_mocks
+from nyl.units.terraform.terragrunt.relay import copy_plan, for_saved_plan, with_relative_paths
 from nyl.units.withheld import Operation, Start
 from tests.support import tools
 from tests.units.terraform.analysis.test_input_discovery import tree_of

@@ -1,0 +1,342 @@
+"""Preview the blocked units that may run after their producers, and explain changed inputs for `nyl plan`."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
+
+from nyl.core.canonical import digest
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.pointers import field_path
+from nyl.core.process.cancellation import Job
+from nyl.core.sentences import Sentence
+from nyl.core.structs import replace
+from nyl.engine.commands.driver_plans import (
+    DriverPlans,
+    Plannable,
+    SpooledPlan,
+    check_plan_cancelled,
+    checked_plan_diagnostics,
+    load_plan,
+    plan_unit,
+    plannable_execution,
+)
+from nyl.engine.model.references import Reference
+from nyl.engine.model.results import Action, Explanation, Preview, UnitReport
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.recorded_units import RecordedUnits
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.resolution.producers import ProducerReceipt
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason, key_for_receipt
+from nyl.engine.rules.drift import drift_of
+from nyl.engine.rules.execution_key import (
+    as_last_executed,
+    changed_inputs,
+    rerun_dependencies,
+    rerun_reason,
+    with_dependency_keys,
+    with_dependency_runs,
+)
+from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.run.reviews import OwnInputs, own_inputs
+from nyl.engine.run.survey import Survey
+from nyl.engine.run.waits import with_wait
+from nyl.project.resources import DriftRepair
+from nyl.project.units import UnitAddress
+from nyl.state.model.documents import InputRecord, Receipt
+from nyl.units.driver import Capability
+from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.executor import UnitExecutor
+
+OUTSIDE = Explanation(other=("the unit is outside the ownership set and has no new inputs to compare",))
+
+
+class Forecast(Struct, frozen=True):
+    """A producer's expected result."""
+
+    recorded: ProducerReceipt | None
+    key: str | None = None
+    outputs: Mapping[str, Any] = {}
+    """The outputs that its plan determines."""
+    runs: bool = True
+    assumed: bool = False
+    """Whether the forecast depends on assumed or unknown inputs."""
+
+    def value(self, reference: Reference) -> tuple[Any, bool] | None:
+        """Return a reference's value and whether it is assumed, or None if it is unknown."""
+        if reference.output is not None and reference.output in self.outputs:
+            return self.outputs[reference.output], self.assumed
+        if self.recorded is not None:
+            with suppress(NylError):
+                return self.recorded.value(reference), self.runs or self.assumed
+        return None
+
+
+def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation:
+    """Compare a resolution with the desired document that produced the receipt.
+
+    This is impossible after a failed attempt, which replaces that document.
+    """
+    if resolution.resolved_spec is None or resolution.inputs is None:
+        return Explanation(other=(resolution.decision.reason or "the unit is not resolved",))
+    observed = ledger.observed_of(unit.name)
+    recorded, receipt = ledger.desired_of(unit.name), observed.receipt if observed else None
+    changed = changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, recorded, receipt)
+    return changed or _incomparable(unit.name, ledger)
+
+
+class Previews(Struct):
+    """Completes the reports of one environment's blocked units."""
+
+    invocation: Invocation
+    survey: Survey
+    forecasts: dict[UnitAddress, Forecast]
+    """The units that may run. All environments of the plan share this mapping."""
+    rows: dict[str, UnitReport]
+    warnings: list[Diagnostic] = []
+
+    def mark(self, plans: DriverPlans) -> None:
+        """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
+        prepared, ledger = self.survey.prepared, self.survey.ledger
+        own = own_inputs(self.invocation, prepared, None, self.survey.promotions)
+        for name in prepared.order:
+            unit, resolution = prepared.units[name], self.survey.resolutions[name]
+            if plans.is_denied(name):
+                continue  # It will not run, so its consumers stay blocked.
+            if resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
+                outputs = _outputs(plans.outcomes.get(name))
+                self.forecasts[self._address(name)] = Forecast(self._recorded(name), resolution.key, outputs)
+            elif resolution.kept_commit is not None:
+                if self._may_run(unit, resolution) and (kept := self._recorded(name)):
+                    self.forecasts[self._address(name)] = Forecast(kept, kept.receipt.execution_key, runs=False)
+                    if name in self.rows:
+                        self._update(name, verdict=Action.NONE, reason=kept_reason(resolution.kept_commit), stop=None)
+            elif self._may_run(unit, resolution):
+                self.forecasts[self._address(name)] = Forecast(self._recorded(name), assumed=True)
+                if name in self.rows:
+                    row = self.rows[name] = with_wait(self.survey, self.rows[name], self._awaited(unit, resolution))
+                    explanation = _explain_own_inputs(row, ledger, has_fingerprint=own.has_fingerprint(unit))
+                    self._update(name, may_run=True, inputs_digest=own.digest(unit, None), explanation=explanation)
+                    approval = unit.rendered.approval
+                    self._update(name, needs_approval=approval is not None and not approval.destructive_only)
+
+    def plan(self, recorded: RecordedUnits) -> None:
+        """Run `collect` outside a job."""
+        self.invocation.interleave({recorded.environment: self.collect(recorded)})
+
+    def collect(self, recorded: RecordedUnits) -> Job[None]:
+        """Preview the marked units, producers first. Raises NYL-RUN-CANCELLED."""
+        units = self.survey.prepared.units
+        needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run}
+        if not needs:
+            return
+        from nyl.engine.execution.executor import open_executor
+
+        self.invocation.load_policies()
+        with open_executor(self.invocation, recorded) as executor:
+            own = own_inputs(self.invocation, self.survey.prepared, executor.slots, self.survey.promotions)
+            yield from executor.in_parallel(
+                lambda name, planner: partial(self._preview, planner, self._resolve(units[name], own)), needs, needs
+            )
+        check_plan_cancelled(self.invocation.workspace, recorded.environment)
+        self.warnings.sort(key=lambda warning: warning.unit or "")
+        self.warnings += executor.warnings
+        self.warnings += checked_plan_diagnostics(recorded.environment, executor.policy_results, is_provisional=True)
+
+    def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
+        """Call `_prepare` and report its error. Runs on the job's thread, as `complete` need not be thread-safe."""
+        try:
+            return None if self.invocation.workspace.cancelled() else self._prepare(unit, own)
+        except NylError as error:
+            self._fail(unit.name, Failed(FailureCategory.START, True, error.diagnostic.message))
+            return None
+
+    def _preview(self, executor: "UnitExecutor", change: Plannable | None) -> None:
+        """Plan one unit. Runs on a worker's thread and writes only that unit's row and forecast."""
+        if change is None:
+            return
+        name, outcome = change.unit.name, plan_unit(executor, change)
+        if isinstance(outcome, Failed):
+            self._fail(name, outcome)
+            return
+        planned = load_plan(outcome)
+        self._update(name, changes=outcome.text, resources=planned.resources, destructions=planned.destructions)
+        self._update(name, tool_warnings=planned.warnings, policies=executor.policy_results.get(name, ()))
+        if not self._follows_unread_change(change.unit):
+            self._update(name, resource_values=planned.values)
+        forecast, preview = self.forecasts[self._address(name)], self.rows[name].preview
+        if preview and planned.assumed:
+            self._update(name, preview=replace(preview, assumed=(*preview.assumed, *planned.assumed)))
+        if forecast.runs:
+            self.forecasts[self._address(name)] = replace(forecast, outputs=_outputs(planned))
+
+    def _follows_unread_change(self, unit: CheckedUnit) -> bool:
+        """Return whether a `dependsOn` producer runs first. It may change any value that the unit looks up."""
+        return any(self._forecast(unit.name, address).runs for address in unit.rendered.depends_on)
+
+    def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
+        """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
+        name, plans = unit.name, Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+        values, preview = self._values(unit)
+        self._update(name, preview=preview)
+        if preview.unknown:
+            self._update(name, plan_error=f"no value is known yet for {', '.join(preview.unknown)}" if plans else None)
+            return None
+        spec, inputs = own.evaluate(unit, values)
+        assumed = list(preview.assumed)
+
+        def key_of(address: UnitAddress) -> str:
+            forecast = self._forecast(name, address)
+            if forecast.assumed:
+                assumed.append(f"spec.dependsOn (execution key of {address})")
+            return forecast.key or ""
+
+        spec = with_dependency_keys(spec, key_of)
+        observed = self.survey.ledger.observed_of(name)
+        receipt = observed.receipt if observed else None
+        forecasts = (self._forecast(name, address) for address in unit.rendered.derived)
+        unchanged = [each.recorded.receipt for each in forecasts if each.recorded and not each.runs]
+        recorded = self.survey.ledger.desired_of(name)
+        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
+        key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+        decision = self._decide(name, key, reruns=self._reruns(unit, spec, inputs, receipt))
+        runs = decision.status is DecisionStatus.READY
+        self.forecasts[self._address(name)] = Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed))
+        kept = values if own.has_fingerprint(unit) else None
+        preview = replace(preview, assumed=tuple(assumed), unchanged=not runs, fingerprint_values=kept)
+        self._update(name, preview=preview, inputs_digest=own.digest(unit, kept))
+        if plans and (runs or assumed):
+            return plannable_execution(self.survey, unit, Resolution(decision, key, spec, inputs))
+        if plans:
+            self._update(name, changes="", resources=(), destructions=())
+        return None
+
+    def _values(self, unit: CheckedUnit) -> tuple[dict[str, Any], Preview]:
+        values, assumed, unknown = dict[str, Any](), list[str](), list[str]()
+        provisional: dict[str, str | None] = {}
+        for reference in unit.references:
+            label = f"{field_path(reference.pointer, 'spec')} ({reference})"
+            found = self._forecast(unit.name, reference.producer).value(reference)
+            if found is None:
+                unknown.append(label)
+                provisional[reference.pointer] = None
+                continue
+            values[reference.pointer], is_assumed = found
+            if is_assumed:
+                assumed.append(label)
+                provisional[reference.pointer] = digest(found[0])
+        return values, Preview(tuple(assumed), tuple(unknown), provisional_values=provisional)
+
+    def _reruns(self, unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt | None) -> bool:
+        """Return whether a unit repeats its test, or a dependency with `rerun: true` runs after the unit's receipt."""
+        if (wait := self.rows[unit.name].wait) and wait.repeats_test:
+            return True
+        forecasts = {address: self._forecast(unit.name, address) for address in rerun_dependencies(spec)}
+        receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
+        has_run = bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
+        return has_run or any(forecast.runs for forecast in forecasts.values())
+
+    def _decide(self, name: str, key: str, *, reruns: bool) -> Decision:
+        ledger = self.survey.ledger
+        observed = ledger.observed_of(name)
+        converges = self.survey.prepared.environment.drift_repair is DriftRepair.CONVERGE
+        restores = converges and drift_of(observed, ledger.snapshot) is not None
+        receipt = observed.receipt if observed and not (observed.condition or repair_of(observed)) else None
+        must_run = restores or reruns or ledger.has_attempt(name)
+        current = receipt is not None and receipt.execution_key == key and not must_run
+        return Decision(DecisionStatus.CURRENT if current else DecisionStatus.READY, restores=restores)
+
+    def _awaited(self, unit: CheckedUnit, resolution: Resolution) -> list[UnitAddress]:
+        """Return the producers that block a unit, or that may run and give it new work.
+
+        A producer whose drift repair awaits approval blocks no consumer, because its receipt is still current. A
+        reconcile with that approval runs the consumers too, so the plan must cover them.
+        """
+        followed = (*rerun_dependencies(unit.rendered.spec), *(reference.producer for reference in unit.references))
+        inputs = {address.seen_from(self.survey.prepared.name) for address in followed}
+        return [
+            address
+            for address, found in resolution.producers.items()
+            if not isinstance(found, ProducerReceipt)
+            or (address in inputs and self._address(address.unit, address.environment) in self.forecasts)
+        ]
+
+    def _may_run(self, unit: CheckedUnit, resolution: Resolution) -> bool:
+        if resolution.status is DecisionStatus.HELD:
+            return False
+        awaited = self._awaited(unit, resolution)
+        if not awaited or any(self._expected(need) is None for need in awaited):
+            return False
+        attested_later = {requirement.producer for requirement in unit.requirements if requirement.external}
+        if any(need in attested_later and not self._forecast(unit.name, need).assumed for need in awaited):
+            return False  # The producer's new receipt needs `nyl attest` first.
+        observed = self.survey.ledger.observed_of(unit.name)
+        if observed is None or observed.condition is None:
+            return True
+        return decide_unevaluated(observed, recovery_policy(unit, unit.rendered.spec)).status is DecisionStatus.READY
+
+    def _expected(self, address: UnitAddress) -> Forecast | None:
+        """Return the forecast of a producer that may run, or whose attestations the run checks again."""
+        address = self._address(address.unit, address.environment)
+        if address in self.forecasts or address.environment != self.survey.prepared.name:
+            return self.forecasts.get(address)
+        resolution = self.survey.resolutions[address.unit]
+        return Forecast(self._recorded(address.unit), resolution.key, runs=False) if resolution.awaits_recheck else None
+
+    def _forecast(self, consumer: str, address: UnitAddress) -> Forecast:
+        if forecast := self._expected(address):
+            return forecast
+        found = self.survey.resolutions[consumer].producers[address.seen_from(self.survey.prepared.name)]
+        assert isinstance(found, ProducerReceipt)
+        return Forecast(found, found.receipt.execution_key, runs=False)
+
+    def _recorded(self, name: str) -> ProducerReceipt | None:
+        ledger = self.survey.ledger
+        observed, provenance = ledger.observed_of(name), ledger.provenance_of(name)
+        if observed is None or observed.receipt is None or provenance is None:
+            return None
+        return ProducerReceipt(observed.receipt, provenance, ledger.artifact)
+
+    def _address(self, unit: str, environment: str | None = None) -> UnitAddress:
+        return UnitAddress(unit, environment or self.survey.prepared.name)
+
+    def _update(self, name: str, **fields: Any) -> None:
+        self.rows[name] = replace(self.rows[name], **fields)
+
+    def _fail(self, name: str, failed: Failed) -> None:
+        """Report a failed preview as a warning, because the unit may need resources that its producers will create."""
+        from nyl.units.remedies import remedy
+
+        self._update(name, plan_error=failed.full_message)
+        message = Sentence(f"unit {name} could not be previewed: ", failed.message)
+        fix = Sentence(remedy(failed.message, failed.category), ", or reconcile the unit's producers and plan again")
+        self.warnings.append(
+            Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, self.survey.prepared.name, name)
+        )
+
+
+def _outputs(outcome: PlanOutcome | SpooledPlan | None) -> Mapping[str, Any]:
+    return (load_plan(outcome).outputs if isinstance(outcome, Planned | SpooledPlan) else None) or {}
+
+
+def _explain_own_inputs(row: UnitReport, ledger: Ledger, *, has_fingerprint: bool) -> Explanation:
+    """Explain how a blocked unit's unresolved spec, promoted values and files differ from those of its receipt."""
+    explanation = row.changed or _incomparable(row.unit, ledger)
+    if has_fingerprint and ledger.desired_of(row.unit) is not None:
+        note = "its fingerprint or rendered manifests depend on its producers and were not compared"
+        return replace(explanation, other=(*explanation.other, note))
+    return explanation
+
+
+def _incomparable(unit: str, ledger: Ledger) -> Explanation:
+    observed = ledger.observed_of(unit)
+    if observed is None or observed.receipt is None or ledger.desired_of(unit) is None:
+        return Explanation(other=("the unit has no receipt to compare with",))
+    return Explanation(other=("the receipt's inputs are no longer stored because a later execution failed",))

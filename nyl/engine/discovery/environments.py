@@ -1,0 +1,141 @@
+"""Assign the deployments that `nyl discover` infers to existing or new Environments."""
+
+import posixpath
+import shlex
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError, Problems
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.core.yaml.io import dump
+from nyl.engine.discovery.units import TargetEnvironments
+from nyl.engine.model.requests import Selection, select_environments
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.editing.resources import (
+    Edit,
+    Editable,
+    EditedTree,
+    check_creatable,
+    check_resource_name,
+    resource_directory,
+)
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import RESOURCES
+from nyl.units.terraform.layouts.deployments import Deployment, question
+from nyl.units.terraform.layouts.inference import with_environment_names
+from nyl.units.terraform.layouts.names import PRODUCTION, is_same_environment, stages
+
+DEFAULT = "default"
+"""The environment of the modules for which none is inferred."""
+_SELECTOR = {"discovered": "true"}
+
+
+def assign_environments(
+    deployments: Sequence[Deployment], existing: Collection[str], chosen: str | None, is_searched: Callable[[str], bool]
+) -> list[Deployment]:
+    """Apply `-e` and the names of existing environments.
+
+    A deployment stays without an environment only if the repository has none to infer and `-e` is not given.
+    """
+    deployments = with_environment_names(deployments, [*existing, *filter(None, [chosen])])
+    inferred = {each.environment for each in deployments} - {None}
+    searched = {each.environment for each in deployments if is_searched(each.directory)} - {None}
+    renamed: dict[str | None, str] = {}
+    if chosen and len(searched) < 2:
+        # `-e main live/prod` names the only environment that was found, but `-e dev live/prod` must not.
+        is_alias = chosen not in inferred and not (stages(chosen) and stages(" ".join(map(str, searched))))
+        renamed = dict.fromkeys((None, *(searched if is_alias else ())), chosen)
+    return [
+        replace(each, environment=renamed[each.environment], evidence="")
+        if each.environment in renamed and is_searched(each.directory)
+        else _in_default(each)
+        if inferred and not each.environment
+        else replace(each, environment=each.environment or chosen)
+        for each in deployments
+    ]
+
+
+def directory_for(workspace: Workspace, project: Project, what: Editable, names: Iterable[str]) -> str:
+    """Return the usual directory for new resources, or another if their files cannot be created or committed there."""
+    usual = resource_directory(project, workspace.worktree_files, what)
+    fallback = posixpath.join(project.folder, f"nyl-{what}s")
+    paths = [posixpath.join(usual, f"{name}.yaml") for name in names]
+    try:
+        for path in paths:
+            check_creatable(workspace.root, path)
+    except NylError:
+        return fallback
+    ignored = workspace.repository.git("check-ignore", "--", *paths, cwd=workspace.root).stdout
+    return fallback if ignored else usual
+
+
+def new_environments(
+    workspace: Workspace, setup: Sequence[Edit], inferred: Iterable[str], chosen: str | None
+) -> dict[str, Edit]:
+    """Return the file of each environment that the project lacks. Raises NYL-ENVIRONMENT-UNKNOWN for a typo in `-e`."""
+    project, names = workspace.worktree, set(inferred)
+    if chosen and (not project.environments or _is_new_stage(chosen, project.environments)):
+        names.add(chosen)
+    elif not project.environments and not names:
+        names.add(DEFAULT)
+    missing = sorted(names - project.environments.keys())
+    if not missing:
+        return {}
+    directory = directory_for(workspace, project, Editable.ENVIRONMENT, missing)
+    edits = {name: _environment_edit(directory, name, {}) for name in missing}
+    if not project.environments:
+        return edits
+    # A new environment must not start to deploy the units that were written for the existing ones.
+    extended = workspace.project_of(EditedTree(workspace.worktree_files, *setup, *edits.values()))
+    renderings = {name: extended.render_adding(extended.environments[name], Problems()) for name in edits}
+    return {
+        name: _environment_edit(directory, name, _SELECTOR) if rendering.units or rendering.broken else edits[name]
+        for name, rendering in renderings.items()
+    }
+
+
+def placement_in(project: Project, name: str | None) -> TargetEnvironments:
+    """Place a unit in one environment, or else in the only one, or in all that select every unit."""
+    environments = [project.environments[key] for key in sorted(project.environments)]
+    if name is None and len(environments) > 1:
+        if unrestricted := [env for env in environments if env.selects({})]:
+            return TargetEnvironments(unrestricted, {})
+        message = "Every environment has a unitSelector, so none would select the generated units."
+        raise NylError(
+            Code.ENVIRONMENT_UNKNOWN, message, f"choose one with -e: {', '.join(sorted(project.environments))}"
+        )
+    (chosen,) = select_environments(project.environments, project.groups, Selection((name or environments[0].name,)))
+    return TargetEnvironments([chosen], chosen.match_labels, name)
+
+
+def common_labels(placements: Sequence[TargetEnvironments]) -> Mapping[str, str] | None:
+    """Return labels with which one unit is selected in every placement, or None if their selectors conflict."""
+    labels = {key: value for placement in placements for key, value in placement.labels.items()}
+    return labels if all(placement.labels.items() <= labels.items() for placement in placements) else None
+
+
+def _in_default(deployment: Deployment) -> Deployment:
+    """Place a deployment in `default`. Workflows deploy it along with staging, so production must not end up there."""
+    placed = replace(deployment, environment=DEFAULT)
+    if deployment.production_directory is None:
+        return placed
+    directory = deployment.production_directory or "."
+    assign = replace(command("discover", PRODUCTION, write=True), argument=shlex.quote(directory))
+    problem = question(
+        f"Is {directory} production? Its path names no environment, so its units are in {DEFAULT}.",
+        Sentence("if it is, delete the generated files, then run ", assign, " and ", command("discover", write=True)),
+    )
+    return replace(placed, problems=(*placed.problems, problem))
+
+
+def _is_new_stage(name: str, existing: Iterable[str]) -> bool:
+    return bool(stages(name)) and not any(is_same_environment(name, other) for other in existing)
+
+
+def _environment_edit(directory: str, name: str, selector: Mapping[str, str]) -> Edit:
+    """Unlike `nyl create`, copy nothing from another environment: its values could be those of production."""
+    check_resource_name(name)
+    spec = {"unitSelector": {"matchLabels": dict(selector)} if selector else {}, "values": {}}
+    document = {"apiVersion": RESOURCES, "kind": "Environment", "metadata": {"name": name}, "spec": spec}
+    return Edit(posixpath.join(directory, f"{name}.yaml"), dump(document).encode())

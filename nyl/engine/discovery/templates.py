@@ -1,0 +1,176 @@
+"""Write the proposals for a unit's environments as one YAML template."""
+
+import json
+import re
+import textwrap
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from nyl.core.yaml.io import dump
+from nyl.engine.discovery.units import ENVIRONMENT_NAME, ProposedUnit, TargetEnvironments, address
+from nyl.project.resources import UNITS
+from nyl.units.terraform.discovery import AdoptionProblem
+
+_CONDITION = r'environment\.metadata\.name in (\["[a-z0-9-]+"(?:, "[a-z0-9-]+")*\])'
+_ENABLED = re.compile(rf"(?m)^  enabled: (?:'\{{\{{ \({_CONDITION}\) \| native \}}\}}'|\{{\{{ {_CONDITION} \}}\}})")
+"""The second form is from earlier releases."""
+
+
+def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
+    """Return a unit's file. `others` are its proposals for more environments.
+
+    Review comments precede `spec`, so they are not part of the template.
+    """
+    units = (unit, *others)
+    metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
+    text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
+    text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
+    specs = {next(iter(each.instances)): _spec(each) for each in units}
+    text += fields_yaml(specs)
+    if placement.restricted_to is None:
+        return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
+    selected = {name: each.enabled for each in units if each.is_selected for name in each.instances}
+    if not any(selected.values()):
+        never = _native(f"false and {_is_in(list(selected))}")
+        return f"{text}  enabled: {never}  # Remove `false and` after the review.\n"
+    waiting = ", ".join(f'"{name}"' for name, enabled in selected.items() if not enabled)
+    comment = f"  # Add {waiting} after the review." if waiting else ""
+    return f"{text}  enabled: {_native(_is_in([name for name in selected if selected[name]]))}{comment}\n"
+
+
+def enabled_environments(text: str) -> list[str] | None:
+    """Return the environments in a file's `enabled` line, or None unless it has one as `unit_yaml` writes it."""
+    lists = [quoted or bare for quoted, bare in _ENABLED.findall(text)]
+    return list(json.loads(lists[0])) if len(lists) == 1 else None
+
+
+def with_enabled_environment(text: str, environment: str) -> str:
+    """Add an environment to a file's `enabled` line."""
+    names = sorted({*(enabled_environments(text) or ()), environment})
+    return _ENABLED.sub(f"  enabled: {_native(_is_in(names))}", text)
+
+
+def _comments(units: Sequence[ProposedUnit]) -> Iterator[str]:
+    affected: dict[AdoptionProblem, list[str]] = defaultdict(list)
+    for unit in units:
+        for review in unit.reviews:
+            affected[review].append(next(iter(unit.instances)))
+    for review, environments in affected.items():
+        where = f" ({', '.join(environments)})" if len(environments) < len(units) else ""
+        yield from (f"Review{where}: {review.problem}", f"  fix: {review.fix}")
+
+
+def _printable(text: str) -> str:
+    """Escape the characters of a file name or message that would end a YAML comment or make it invalid."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in " ".join(text.splitlines()))
+
+
+def _spec(unit: ProposedUnit) -> dict[str, Any]:
+    # The dependencies of a Terragrunt unit are read from its files on every run.
+    written = () if unit.spec.get("terragrunt") else unit.depends_on
+    entries = [{**_dependency(producer), "rerun": True} for producer in written]
+    entries += map(_dependency, unit.after)
+    spec = {field: value for field, value in unit.spec.items() if value is not None}
+    return {**spec, **({"dependsOn": entries} if entries else {})}
+
+
+def _dependency(producer: str) -> dict[str, Any]:
+    target = address(producer)
+    return {"unit": target.unit, **({"environment": target.environment} if target.environment else {})}
+
+
+def _field(field: str, values: Mapping[str, Any]) -> str:
+    """Return a field as a constant, as a template of the environment's name, or with one branch for each value.
+
+    Branches are placed inside the field, because a repeated key would be invalid YAML before templating.
+    """
+    first = next(iter(values.values()))
+    if all(value == first for value in values.values()):
+        return _lines(field, first)
+    for name, value in values.items():
+        template = _substitute(value, rf"(?<![A-Za-z0-9]){name}(?![A-Za-z0-9])", ENVIRONMENT_NAME)
+        if all(_substitute(template, re.escape(ENVIRONMENT_NAME), other) == values[other] for other in values):
+            return _lines(field, template)
+    key = dump({field: 0}).removesuffix(" 0\n")
+    if all(value and isinstance(value, Mapping) for value in values.values()):
+        return f"{key}\n{fields_yaml(values)}"
+    if all(value and isinstance(value, list) for value in values.values()):
+        items = {name: dump(value) for name, value in values.items()}
+        return f"{key}\n" + _branches(items, "# {% ", " %}\n")
+    if all(map(_is_inline, values.values())):
+        return f"{key} {_template(_branches(values, '{% ', ' %}'))}\n"
+    *conditional, (last, _) = _grouped({name: _literal(value) for name, value in values.items()})
+    choices = "".join(f"{literal} if {_is_in(names)} else " for literal, names in conditional)
+    return f"{key} {_native(choices + last)}\n"
+
+
+def fields_yaml(mappings: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return one indented template that renders to each environment's mapping."""
+    text = ""
+    for field in dict.fromkeys(field for mapping in mappings.values() for field in mapping):
+        values = {name: mapping[field] for name, mapping in mappings.items() if field in mapping}
+        lines = _field(field, values)
+        if len(values) < len(mappings):
+            lines = f"# {{% if {_is_in(list(values))} %}}\n{lines}# {{% endif %}}\n"
+        text += lines
+    return textwrap.indent(text, "  ")
+
+
+def _branches(texts: Mapping[str, str], start: str, end: str) -> str:
+    # The last branch has no condition, because a unit must also be valid where it is disabled.
+    *conditional, (last, _) = _grouped(texts)
+    text = "".join(
+        f"{start}{'elif' if index else 'if'} {_is_in(names)}{end}{branch}"
+        for index, (branch, names) in enumerate(conditional)
+    )
+    return f"{text}{start}else{end}{last}{start}endif{end}"
+
+
+def _grouped(texts: Mapping[str, str]) -> list[tuple[str, list[str]]]:
+    """Return each distinct text with its environments."""
+    groups: dict[str, list[str]] = defaultdict(list)
+    for name, text in texts.items():
+        groups[text].append(name)
+    return list(groups.items())
+
+
+def _is_inline(value: Any) -> bool:
+    """Return whether a value is a string that can be written between Jinja tags as it is."""
+    return isinstance(value, str) and value.isprintable() and value == value.strip() and not value.endswith("{")
+
+
+def _literal(value: Any) -> str:
+    """Return a Jinja literal without single quotes."""
+    if isinstance(value, Mapping):
+        return "{" + ", ".join(f"{_literal(key)}: {_literal(item)}" for key, item in value.items()) + " }"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_literal, value))}]"
+    return "none" if value is None else json.dumps(value, ensure_ascii=False).replace("'", "\\u0027")
+
+
+def _lines(field: str, value: Any) -> str:
+    if field == "workspace" and _is_inline(value):
+        return f"workspace: {_template(value)}\n"
+    return dump({field: value})
+
+
+def _template(text: str) -> str:
+    # Templates are rendered before the YAML is parsed, so quotes inside their tags must not be escaped.
+    return f">-\n  {text}" if "'" in text else f"'{text}'"
+
+
+def _native(expression: str) -> str:
+    return f"'{{{{ ({expression}) | native }}}}'"
+
+
+def _substitute(value: Any, pattern: str, replacement: str) -> Any:
+    if isinstance(value, Mapping):
+        return {key: _substitute(item, pattern, replacement) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_substitute(item, pattern, replacement) for item in value]
+    return re.sub(pattern, replacement, value) if isinstance(value, str) else value
+
+
+def _is_in(environments: Sequence[str]) -> str:
+    return f"environment.metadata.name in {json.dumps(environments)}"

@@ -1,0 +1,146 @@
+"""Describe a Terragrunt unit as a root module for `nyl discover`."""
+
+import glob
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from nyl.core.diagnostics import Location
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.configuration import RootVariables
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
+from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
+from nyl.units.terraform.analysis.terragrunt.state import ALWAYS_PASSED, SET_VALUE, unset_state_variables
+from nyl.units.terraform.analysis.values import ANY, CLONE, is_known
+from nyl.units.terraform.credentials import credential_variables
+from nyl.units.terraform.discovery import (
+    PROGRAMS,
+    SAMPLES,
+    AdoptionProblem,
+    RootModule,
+    detect_kind,
+    review_ignored_files,
+)
+from nyl.units.terraform.terragrunt.checks import (
+    config_problems,
+    configured_program,
+    is_apply_only,
+    program_in_variables,
+)
+
+TERRAGRUNT_STATE = "Terragrunt unit "
+_PROVIDER = re.compile(r'\b(?:provider|backend)\s+"([\w-]+)"')
+_FUNCTION_SERVICES = {"get_aws_": "aws", "sops_": "sops"}
+
+
+class TerragruntRoot(RootModule):
+    """A Terragrunt unit with its local module. Its directory stands for its state, which `dependency` blocks read."""
+
+    def __init__(
+        self, tree: SourceTree, directory: str, program: str, spec: Mapping[str, Any], folder: str = ""
+    ) -> None:
+        self.config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+        self.config.add_mentioned_files()
+        local = (source[2:] for source in self.config.sources if source.startswith(CLONE) and is_known(source))
+        super().__init__(tree, tree.resolve(next(local, directory)).path or directory, program, spec, folder)
+        self._program = program
+        self._state_variables = unset_state_variables(self.config, spec)
+
+    @property
+    def remote_modules(self) -> list[tuple[Location, str]]:
+        """The remote `source`, or the remote modules that the local one calls."""
+        sources = (source for source in self.config.sources if not source.startswith((CLONE, ANY)))
+        own = [(Location(self.config.path), re.sub(r"^tfr:///?|\?.*", "", source)) for source in sources]
+        return own + super().remote_modules
+
+    @property
+    def state(self) -> str:
+        """A name that identifies the unit's state among Terragrunt units."""
+        return _state_of(self.config.directory)
+
+    def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
+        """Yield the unit's dependencies."""
+        for each in self.config.dependencies:
+            if each.is_enabled:
+                state = None if each.directory is None else _state_of(each.directory)
+                yield f"dependency.{each.name}" if each.name else "dependencies.paths", each.location, state
+
+    @property
+    def variables(self) -> list[str]:
+        """The entries of `env.optional` that the Terragrunt files need."""
+        config = self.config
+        generated = (text for _, get in config.blocks("generate") for text in strings(get("contents")))
+        services = {config.backend[0], *(name for text in generated for name in _PROVIDER.findall(text))}
+        services |= {name for call in config.functions for key, name in _FUNCTION_SERVICES.items() if key in call}
+        read = (config.variables | config.dependency_variables()) - ALWAYS_PASSED - {*self._state_variables}
+        return credential_variables(services) + sorted(name for name in read if name.isidentifier() and name.isascii())
+
+    def ignored_files(self, worktree: Path) -> Iterator[AdoptionProblem]:
+        """Report the files in the working tree that the unit or its module may read, but that Git ignores."""
+        reads = self.config.reads
+        # A file name that is entirely unknown would match every ignored file in its directory.
+        patterns = (path.replace(ANY, "*") for path in reads.sought if posixpath.basename(path).strip(ANY))
+        search = partial(glob.iglob, root_dir=worktree, recursive=True)  # unlike Path.glob, it accepts any pattern
+        found = (path for pattern in patterns for path in search(pattern))
+        files = [path for path in found if (worktree / path).is_file()]
+        # A directory such as `dist` is an input, unlike `.terraform` in a hook that deletes it.
+        visible = (path for path in reads.sought if ANY not in path and "/." not in f"/{path}")
+        directories = (path for path in visible if (worktree / path).is_dir())
+        files += [path for path in directories if not reads.tree.is_directory(reads.tree.resolve(path).path or "")]
+        yield from review_ignored_files(reads.tree, worktree, self.config.directory, files)
+        if self.module.directory != self.config.directory:
+            problems = review_ignored_files(reads.tree, worktree, self.module.directory)
+            yield from (problem for problem in problems if problem.disables)
+
+    def problems(self) -> Iterator[AdoptionProblem]:
+        """Yield the problems that need a review."""
+        config = self.config
+        if SAMPLES.intersection(config.directory.split("/")):
+            yield AdoptionProblem("The unit appears to be an example or a template.", "check that it is deployed", True)
+        if config.needs_values and not config.reads.tree.is_file(
+            posixpath.join(config.directory, "terragrunt.values.hcl")
+        ):
+            yield AdoptionProblem("The unit needs `values` from a Terragrunt stack file.", "delete the unit", True)
+        if config.blocks("exclude") and find_exclusion(config):
+            problem = "The unit fails whenever the condition of its `exclude` block is true."
+            yield AdoptionProblem(problem, "check that it should be deployed")
+        if config.setting("skip"):
+            problem = "`skip` may leave the unit out of `terragrunt run --all`."
+            yield AdoptionProblem(problem, "check that it should be deployed", True)
+        for problem, fix in config_problems(config, self._program):
+            yield AdoptionProblem(f"The unit cannot run, because {problem}.", fix, True)
+        for location, get in config.blocks("terraform", "before_hook"):
+            if is_apply_only(set(strings(get("commands")))) and any(
+                ".tfvars" in text for text in strings(get("execute"))
+            ):
+                problem = f"The hook at {location} may write variables for `apply` that the plan lacks."
+                yield AdoptionProblem(problem, "add `plan` to its `commands`", True)
+        if any(CLONE in text for _, get in config.blocks() for text in strings(get("inputs"))):
+            problem = "nyl passes the absolute paths in `inputs` as relative ones, which may change resources once."
+            yield AdoptionProblem(problem, "review the unit's first plan")
+        yield from self._state_problems()
+
+    def _state_problems(self) -> Iterator[AdoptionProblem]:
+        for name in self._state_variables:
+            problem = f"{name} selects the state, but nyl does not notice when it changes."
+            yield AdoptionProblem(problem, SET_VALUE, True)
+        kind, settings = self.config.backend
+        if kind == "local" and not str(settings.get("path")).startswith(("/", ANY)):
+            fix = "use a remote backend or a path outside the repository in `remote_state`"
+            yield AdoptionProblem("The state is in the repository, but units run in a temporary checkout.", fix, True)
+
+
+def terragrunt_kind(tree: SourceTree, directory: str, environ: Mapping[str, str]) -> str | None:
+    """Return the unit kind that `terraform_binary`, `TG_TF_PATH`, version files or a lock file indicate."""
+    root = TerragruntRoot(tree, directory, "tofu", {})
+    kinds = {program: kind for kind, program in PROGRAMS.items()}
+    _, selected = program_in_variables(environ) or ("", "")
+    configured = kinds.get(configured_program(root.config) or selected)
+    return configured or detect_kind(tree, directory) or detect_kind(tree, root.module.directory)
+
+
+def _state_of(directory: str) -> str:
+    return TERRAGRUNT_STATE + directory

@@ -1,0 +1,1 @@
+"""Schedule units, check their claims and approvals, and call their drivers."""

@@ -1,0 +1,386 @@
+"""Identify the approvers of a run, bind their approvals to units, and warn about units that await approval.
+
+An approval binds to the unit's execution key at the start of the run. If the key changes, the unit needs a new
+approval. A teardown approval binds to the recorded incarnation. In CI, the `[approval] lookup` program identifies the
+approvers; if it fails, no unit runs. See "Approvals" in the Runs reference.
+"""
+
+import json
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from typing import Any
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.core.text import did_you_mean
+from nyl.engine.model.requests import ApprovalChoice
+from nyl.engine.model.results import Result, UnitReport, UnitState
+from nyl.engine.model.stops import END_EXCLUSION, Cause, Stop
+from nyl.engine.prepare.states import ci_run
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.ancestry import tip_warning
+from nyl.engine.rules.approvals import (
+    Approvals,
+    Approver,
+    ApproverIdentity,
+    ApproverLookup,
+    ApproverQuery,
+    ApproverSources,
+    approve_option,
+)
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.lifecycle import is_in_progress
+from nyl.engine.rules.next_steps import execution_step, retry_command
+from nyl.engine.rules.permissions import Consent
+from nyl.git.config import Identity
+from nyl.project.templating.units import approval_policy
+from nyl.state.model.documents import DesiredUnit, LifecycleState
+
+_NO_EFFECT_REASONS = {
+    DecisionStatus.BLOCKED: "it is blocked and has no execution key to approve yet",
+    DecisionStatus.HELD: "it is held, and an approval does not lift the hold",
+    DecisionStatus.FAILED: "it failed and requires `nyl recover`",
+    DecisionStatus.UNCERTAIN: "it is uncertain and requires `nyl recover`",
+    DecisionStatus.DRIFTED: "it is drifted, and `driftRepair: manual` requires --reapply",
+}
+
+_LOOKUP_SECONDS = 30.0
+"""The program's timeout."""
+
+_FIELDS = ("by", "source", "url")
+_MAX_OUTPUT_BYTES = 64 * 1024
+_MAX_FIELD_LENGTH = 1000
+
+Programs = Callable[[Mapping[str, str]], Callable[[Sequence[str], float], bytes]]
+"""Takes additional environment variables and returns a function that runs argv with a timeout and returns stdout."""
+
+
+_GRACE_SECONDS = 2.0
+"""The lookup program's shutdown grace period."""
+
+
+class Approvable(Struct, frozen=True):
+    """The units that can be approved at the start of a run."""
+
+    environment: str
+    resolutions: Mapping[str, Resolution] = {}
+    """The units of the ownership set that the run may execute."""
+    leaving: Mapping[str, DesiredUnit] = {}
+    """The recorded units that it may tear down."""
+    reports_digest: Callable[[str], bool] = lambda _: False
+    """Whether a unit's driver reports change digests."""
+    follow_ons: Set[str] = frozenset()
+    """The units that --plan lists as running after their producers."""
+
+
+class BoundApprovals(Struct, frozen=True):
+    """Authorized executions and teardowns by unit, and warnings for approvals that have no effect."""
+
+    executions: Mapping[str, Consent] = {}
+    teardowns: Mapping[str, Consent] = {}
+    warnings: tuple[Diagnostic, ...] = ()
+
+
+class ProjectLookup(Struct, frozen=True):
+    """Runs the lookup program, which must print one JSON object."""
+
+    argv: tuple[str, ...]
+    programs: Programs
+    seconds: float = _LOOKUP_SECONDS
+
+    def __call__(self, question: ApproverQuery) -> Approver:
+        """Return the approvers. Raises NYL-APPROVAL-INVALID."""
+        variables = {
+            "NYL_ENVIRONMENT": question.environment,
+            "NYL_APPROVAL_UNITS": json.dumps(list(question.units)),
+            "NYL_APPROVAL_DIGESTS": json.dumps(dict(question.digests)),
+        }
+        try:
+            printed = self.programs(variables)(self.argv, self.seconds)
+            return replace(approver_of(printed), command=self.argv)
+        except TimeoutError:
+            raise self._invalid(question, f"it timed out after {self.seconds:g} s") from None
+        except (OSError, ValueError) as problem:
+            raise self._invalid(question, str(problem)) from None
+
+    def _invalid(self, question: ApproverQuery, why: str) -> NylError:
+        return NylError(
+            Code.APPROVAL_INVALID,
+            f"The approval lookup {shlex.join(self.argv)} in nyl.toml failed for {question.environment}: {why}.",
+            "run it manually in the project directory with NYL_ENVIRONMENT, NYL_APPROVAL_UNITS and "
+            'NYL_APPROVAL_DIGESTS set; it must exit with code 0 and print one JSON object such as {"by": ["<user>"], '
+            '"source": "production gate", "url": "https://ci.example/run/1"}',
+            environment=question.environment,
+        )
+
+
+def find_approvers(
+    workspace: Workspace,
+    user: Identity,
+    choice: ApprovalChoice,
+    approvals: Mapping[str, Approvals],
+    lookup: ApproverLookup | None,
+) -> dict[str, Approver]:
+    """Return the approver of each environment that has approvals. `lookup` is the CI system's lookup.
+
+    Call this before acquiring any lease: lookups can be slow, and NYL-APPROVAL-INVALID stops the whole invocation.
+    """
+    approvers = _sources(workspace, user, choice, lookup)
+    found = {
+        environment: _find(
+            workspace, approvers, ApproverQuery(environment, tuple(sorted(given.digests)), given.digests)
+        )
+        for environment, given in approvals.items()
+        if given.any
+    }
+    for environment, approver in found.items():
+        if approver.identity is ApproverIdentity.UNVERIFIED:
+            workspace.listener(_no_reviewer(environment, approver))
+    return found
+
+
+def bind_approvals(approvals: Approvals, among: Approvable) -> BoundApprovals:
+    """Bind approvals to the units' current execution keys, warning about units that cannot run.
+
+    Raises the errors of `check_approvable`.
+    """
+    known = among.resolutions.keys() | among.leaving.keys()
+    check_approvable(among.environment, approvals, known, among.reports_digest)
+    executions, teardowns, warnings = dict[str, Consent](), dict[str, Consent](), list[Diagnostic]()
+    for unit, digest in _approved_units(approvals, among):
+        document, resolution = among.leaving.get(unit), among.resolutions.get(unit)
+        why, by_person = _no_effect_reason(document, resolution), unit not in approvals.copied
+        is_blocked = resolution is not None and resolution.status is DecisionStatus.BLOCKED
+        if is_blocked and not by_person and unit in among.follow_ons:
+            # The plan was approved as a whole, and it stops the unit if its own inputs or its destructions differ.
+            executions[unit] = Consent("", by_person=False, covers_any_key=True)
+        elif why:
+            warnings.append(_no_effect_warning(among.environment, unit, why, resolution))
+        elif document is not None:
+            teardowns[unit] = Consent(document.execution_key, digest, document.unit.uid, by_person=by_person)
+        elif resolution is not None and resolution.key is not None:
+            executions[unit] = Consent(resolution.key, digest, by_person=by_person)
+    return BoundApprovals(executions, teardowns, tuple(warnings))
+
+
+def check_named(environment: str, approvals: Approvals, only: Iterable[str] | None) -> None:
+    """Raise NYL-APPROVAL-INVALID for approved units that --unit excludes."""
+    if only is not None:
+        fix = "add --unit {unit}, or remove {option}"
+        _check_excluded(environment, approvals, only, "--unit", fix)
+
+
+def check_leaving(environment: str, approvals: Approvals, leaving: Iterable[str]) -> None:
+    """Raise NYL-APPROVAL-INVALID for approved units that --leaving excludes."""
+    _check_excluded(environment, approvals, leaving, "--leaving", "remove either --leaving or {option}")
+
+
+def check_approvable(
+    environment: str, approvals: Approvals, known: Set[str], reports_digest: Callable[[str], bool]
+) -> None:
+    """Raise NYL-APPROVAL-INVALID for unknown units, and for digests of units that do not report one."""
+    problems = []
+    for unit, digest in sorted(approvals.digests.items()):
+        if unit not in known:
+            why = f"environment {environment} has no such unit to execute or tear down"
+            fix = did_you_mean(
+                unit, sorted(known), Sentence("run ", command("get units", environment), " to list the units")
+            )
+            problems.append(_invalid(environment, unit, why, fix))
+        elif digest is not None and not reports_digest(unit):
+            why = "it does not produce a plan digest"
+            problems.append(_invalid(environment, unit, why, f"approve its execution key with --approve {unit}"))
+    if problems:
+        raise NylErrors(problems)
+
+
+def approval_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[Diagnostic, ...]:
+    """Return a warning for each unit that awaits approval or a newer commit's run."""
+    waiting = (Result.AWAITING_APPROVAL, UnitState.AWAITING_APPROVAL)
+    return tuple(
+        _approval_warning(environment, unit, unit.stop) for unit in units if unit.stop and unit.verdict in waiting
+    )
+
+
+def approver_of(printed: bytes) -> Approver:
+    """Parse a lookup's output. Raises ValueError with a clause that describes the problem."""
+    if len(printed) > _MAX_OUTPUT_BYTES:
+        raise ValueError(f"it printed more than {_MAX_OUTPUT_BYTES // 1024} KiB")
+    response = _parse_object(printed)
+    missing = [name for name in _FIELDS if name not in response]
+    unknown = sorted(response.keys() - set(_FIELDS))
+    if missing or unknown:
+        raise ValueError(
+            f"its output is missing {' and '.join(missing)}"
+            if missing
+            else f"its output has the unknown field {unknown[0]!r}"
+        )
+    by, source, url = (response[name] for name in _FIELDS)
+    if not isinstance(by, list) or not by or not all(map(_is_single_line, by)):
+        raise ValueError("`by` must be a non-empty list of names")
+    if not _is_single_line(source):
+        raise ValueError("`source` must be a single-line string")
+    if not _is_single_line(url) or not _is_http_url(url):
+        raise ValueError("`url` must be an http:// or https:// URL without credentials")
+    return Approver(tuple(by), source, ApproverIdentity.VERIFIED, url)
+
+
+def find_requester(
+    workspace: Workspace, user: Identity, choice: ApprovalChoice, environment: str, lookup: ApproverLookup | None
+) -> Approver:
+    """Identify who promotes to or attests an environment, like `find_approvers` but without approving a unit."""
+    return _find(workspace, _sources(workspace, user, choice, lookup), ApproverQuery(environment, (), {}))
+
+
+def _sources(
+    workspace: Workspace, user: Identity, choice: ApprovalChoice, lookup: ApproverLookup | None
+) -> ApproverSources:
+    argv = workspace.config.approval.lookup
+    own = (ProjectLookup(argv, lambda variables: _programs(workspace, variables)),) if argv else ()
+    others = () if lookup is None else (lookup,)
+    run = ci_run(workspace.environ)
+    return ApproverSources(user, run, choice.by, choice.source, (*own, *others))
+
+
+def _programs(workspace: Workspace, variables: Mapping[str, str]) -> Callable[[Sequence[str], float], bytes]:
+    from nyl.units.commands.steps import ProjectPrograms
+
+    return ProjectPrograms(workspace.folder, {**workspace.environ, **variables}, workspace.cancellation, _GRACE_SECONDS)
+
+
+def _find(workspace: Workspace, approvers: ApproverSources, query: ApproverQuery) -> Approver:
+    if approvers.asks:
+        workspace.progress(query.environment, "looking up approvers")
+    approver = approvers(query)
+    if workspace.config.approval.lookup and approver.identity is ApproverIdentity.LOCAL:
+        workspace.listener(_lookup_skipped(query.environment))
+    return approver
+
+
+def _lookup_skipped(environment: str) -> Diagnostic:
+    return Diagnostic(
+        Code.APPROVERS_UNKNOWN,
+        "Skipped `approval.lookup` because no CI system was detected. The Git user is recorded as the approver.",
+        "if this is a CI job, set the environment variable CI=true",
+        Severity.WARNING,
+        environment,
+    )
+
+
+def _no_reviewer(environment: str, approver: Approver) -> Diagnostic:
+    recorded = f"for {', '.join(approver.by)}, who started the run" if approver.by else "without an approver"
+    return Diagnostic(
+        Code.APPROVERS_UNKNOWN,
+        f"No reviewer of this CI run is known for {environment}. The approval is recorded {recorded}.",
+        "require a reviewer for the job in your CI system, or specify the approvers with --approved-by",
+        Severity.WARNING,
+        environment,
+    )
+
+
+def _approved_units(approvals: Approvals, among: Approvable) -> Iterator[tuple[str, str | None]]:
+    """Yield the explicitly approved units, then those covered by --approve-all."""
+    yield from sorted(approvals.digests.items())
+    if not approvals.everything:
+        return
+    waiting = {name for name, resolution in among.resolutions.items() if _may_wait(resolution)}
+    leaving = {name for name, document in among.leaving.items() if _teardown_needs_approval(document)}
+    for unit in sorted((waiting | leaving) - approvals.digests.keys()):
+        yield unit, None
+
+
+def _may_wait(resolution: Resolution) -> bool:
+    """Return whether a unit awaits approval, or may after an inspection or a destructive plan."""
+    decision = resolution.decision
+    if decision.limit is not None and decision.limit.destruction_needs_approval:
+        return True
+    return decision.status is DecisionStatus.AWAITING_APPROVAL or (decision.inspecting and decision.unsafe)
+
+
+def _teardown_needs_approval(document: DesiredUnit) -> bool:
+    held = document.lifecycle is LifecycleState.HELD
+    return not held and not is_in_progress(document) and approval_policy(document.resolved_spec) is not None
+
+
+def _no_effect_reason(document: DesiredUnit | None, resolution: Resolution | None) -> str:
+    if document is not None:
+        return _NO_EFFECT_REASONS[DecisionStatus.HELD] if document.lifecycle is LifecycleState.HELD else ""
+    if resolution is None:
+        return ""
+    return _NO_EFFECT_REASONS.get(resolution.status, "") or (
+        _NO_EFFECT_REASONS[DecisionStatus.BLOCKED] if resolution.key is None else ""
+    )
+
+
+def _no_effect_warning(environment: str, unit: str, why: str, resolution: Resolution | None) -> Diagnostic:
+    status = resolution.status if resolution else DecisionStatus.HELD
+    if status is DecisionStatus.DRIFTED and resolution and resolution.decision.stop:
+        fix = execution_step(environment, unit, resolution.decision.stop)
+    elif resolution and resolution.decision.stop and resolution.decision.stop.excluded_by:
+        fix = END_EXCLUSION
+    elif status is DecisionStatus.HELD:
+        fix = Sentence("run ", command("resume", environment, unit=unit), " first")
+    elif status in (DecisionStatus.FAILED, DecisionStatus.UNCERTAIN):
+        fix = Sentence("run ", retry_command(environment, unit), " once it is safe to run again")
+    else:
+        reason = f" ({resolution.decision.reason})" if resolution and resolution.decision.reason else ""
+        fix = f"reconcile its dependencies first{reason}, then approve it in the next run"
+    message = f"the approval of unit {unit} has no effect: {why}"
+    return Diagnostic(Code.APPROVAL_INVALID, message, fix, Severity.WARNING, environment, unit)
+
+
+def _check_excluded(environment: str, approvals: Approvals, included: Iterable[str], flag: str, fix: str) -> None:
+    known = frozenset(included)
+    problems = [
+        _invalid(
+            environment,
+            unit,
+            f"{flag} excludes it from the run",
+            fix.format(unit=unit, option=approve_option(unit, digest=digest)),
+        )
+        for unit, digest in sorted(approvals.digests.items())
+        if unit not in known
+    ]
+    if problems:
+        raise NylErrors(problems)
+
+
+def _invalid(environment: str, unit: str, why: str, fix: str) -> NylError:
+    message = f"Unit {unit} cannot be approved: {why}."
+    return NylError(Code.APPROVAL_INVALID, message, fix, environment=environment, unit=unit)
+
+
+def _approval_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
+    if stop.cause is Cause.NEWER_COMMIT:
+        return tip_warning(environment, Sentence(f"unit {unit.unit} was not run: ", unit.detail), unit.unit)
+    message = Sentence(f"unit {unit.unit} waits for an approval: ", unit.detail)
+    fix = execution_step(environment, unit.unit, stop, unit.shown_digest)
+    return Diagnostic(Code.APPROVAL_MISSING, message, fix, Severity.WARNING, environment, unit.unit)
+
+
+def _parse_object(printed: bytes) -> dict[str, Any]:
+    try:
+        response = json.loads(printed.decode())
+    except (ValueError, RecursionError):
+        raise ValueError("its output is not JSON") from None
+    if not isinstance(response, dict):
+        raise ValueError("its output is not one JSON object")
+    return response
+
+
+def _is_single_line(value: object) -> bool:
+    return isinstance(value, str) and bool(value.strip()) and value.isprintable() and len(value) <= _MAX_FIELD_LENGTH
+
+
+def _is_http_url(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        return False
+    return parts.scheme in ("http", "https") and bool(parts.hostname) and "@" not in parts.netloc

@@ -1,0 +1,62 @@
+"""Report the units' attestations, and warn about failed and outdated ones, for reconcile, plan and status."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.structs import replace
+from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.attestations import declared_statuses
+from nyl.engine.rules.conditions import failed_attestations, outdated_attestations
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.ledger import Ledger
+
+
+class AttestationReports(Struct, frozen=True):
+    """The attestations of an environment's declared units."""
+
+    units: Mapping[str, CheckedUnit]
+    resolutions: Mapping[str, Resolution]
+    ledger: Ledger
+
+    def of(self, name: str) -> tuple[AttestationReport, ...]:
+        """Return the status of a unit's declared attestations, with the way to repeat each test."""
+        unit = self.units.get(name)
+        if unit is None or "attestations" not in unit.rendered.spec:
+            return ()
+        reports = declared_statuses(unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind)
+        resolution = self.resolutions[name]
+        is_due = resolution.retest is not None or resolution.status is DecisionStatus.READY
+        if name in self.ledger.rechecked:  # The next run repeats a check that had no result.
+            is_due = any(report.outdated_by and not report.external for report in reports)
+        needs_approval = needs_approval_to_rerun(unit)
+        return tuple(replace(report, is_due=is_due, needs_approval=needs_approval) for report in reports)
+
+    def failures(self, rows: Iterable[UnitReport]) -> set[tuple[str, str]]:
+        """Return the unit and name of each failed attestation that `fail_on_failed_attestation` makes an error."""
+        return {
+            (row.unit, report.name)
+            for row in rows
+            for report in self.of(row.unit)
+            if report.status is AttestationStatus.FAIL and self._is_deployed_as_declared(row.unit)
+        }
+
+    def diagnostics(self, rows: Iterable[UnitReport], *, fails: bool = False) -> Iterator[Diagnostic]:
+        """Yield a warning for each failed or outdated attestation. With `fails`, the `failures` are errors."""
+        environment = self.ledger.snapshot.environment
+        attested = [replace(row, attestations=reports) for row in rows if (reports := self.of(row.unit))]
+        errors = self.failures(attested) if fails else set()
+        in_preview = self.ledger.snapshot.record.preview is not None
+        yield from failed_attestations(environment, (), attested, errors, in_preview=in_preview)
+        for row in attested:
+            # A unit that has yet to run gets new results anyway, and its own stop says how to continue.
+            if self.resolutions[row.unit].status is DecisionStatus.CURRENT:
+                yield from outdated_attestations(environment, row, in_preview=in_preview)
+
+    def _is_deployed_as_declared(self, name: str) -> bool:
+        """A held unit, or one that a rollback skips, cannot be corrected by this commit. It must not fail every run."""
+        resolution = self.resolutions[name]
+        return resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped

@@ -1,0 +1,554 @@
+"""Call a unit's driver with its checkouts, environment variables, secrets and output stream.
+
+A change with a limit is planned, checked and applied in one step, so that the plan that was checked is the plan that is
+applied. Fingerprint programs run during resolution, once per resolved spec.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from msgspec import Struct
+
+from nyl.core.canonical import digest
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.masking import RunnerValues, tool_masker
+from nyl.core.process.cancellation import CancellationToken, Job, WorkerPool
+from nyl.core.structs import replace
+from nyl.engine.execution.claims import ClaimGuard
+from nyl.engine.model.events import OutputEnded, UnitOutput
+from nyl.engine.model.stops import Stop
+from nyl.engine.prepare.checkouts import SlotPool, UnitCheckouts, plan_checkouts
+from nyl.engine.prepare.content import MAIN
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.inputs import UnitContents, UnitInputs
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change
+from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
+from nyl.project.loading.environments import other_preview
+from nyl.project.secrets import SecretsProvider
+from nyl.state.model.documents import DesiredUnit, InputRecord
+from nyl.units.admission import Admitted, admit_unit, explain_withheld, secret_keys
+from nyl.units.context import UnitContext, reset_checkout
+from nyl.units.driver import ReceiptFacts, ResolvedUnit, TeardownOrder
+from nyl.units.outcomes import (
+    AwaitingApproval,
+    Failed,
+    FailureCategory,
+    InspectOutcome,
+    Outcome,
+    Planned,
+    PlanOutcome,
+    ResourceChange,
+    TeardownOutcome,
+    Uncertain,
+    Unknown,
+    VerifyOutcome,
+)
+from nyl.units.streams import Sink, UnitLogs
+from nyl.units.withheld import Choices, Operation, Preflight, Start, withheld_targets
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.policies import PolicyCheck
+    from nyl.engine.model.policies import PolicyResult
+    from nyl.project.loading.discovery import Project
+
+_Outcome = TypeVar("_Outcome")
+
+
+class UnitExecutor(Struct, frozen=True):
+    """Calls the drivers of one environment's units, each in its own slot. Create it with `open_executor`."""
+
+    environment: str
+    slots: SlotPool
+    invocation: Invocation
+    secrets: SecretsProvider
+    recorded: RecordedUnits
+    claims: ClaimGuard
+    logs: UnitLogs | None = None
+    warnings: list[Diagnostic] = []
+    """The drivers' warnings, for the report."""
+    policy_results: "dict[str, tuple[PolicyResult, ...]]" = {}
+    """The checks of each unit's latest plan."""
+    announced: set[str] = set()
+    """The messages of the warnings that were printed with a unit's output."""
+    destroyed: dict[str, list[ResourceChange]] = {}
+    """The resources that each unit has deleted or replaced, if its tool reports them."""
+
+    def execute(
+        self,
+        prepared: PreparedEnvironment,
+        unit: CheckedUnit,
+        document: DesiredUnit,
+        receipt: ReceiptFacts,
+        approved_digest: AllowedChange,
+    ) -> Outcome:
+        """Execute a unit whose start record has been pushed."""
+        from nyl.units.execution import execute, plan
+
+        if any(inputs.exclusion for inputs in prepared.inputs.values()):
+            from nyl.engine.execution.exclusions import excluded_dependency
+
+            if failed := excluded_dependency(self._silent_context, prepared, unit.name):
+                return failed
+        resolved = unit.resolved(self.environment, document.resolved_spec)
+        place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
+        policies = self.policies_of(unit, prepared.rendered.project)
+
+        def act(context: UnitContext) -> Outcome:
+            context.receipt = receipt
+            context.fingerprint = document.inputs.fingerprint
+            context.execution_key = document.execution_key
+            context.other_preview_spec = partial(_other_preview_spec, prepared, unit.name)
+            call = (unit.driver, resolved, context)
+            if hasattr(unit.driver.execute, "confirms"):
+                return _apply_confirmed(approved_digest, context, resolved, lambda: execute(*call), policies)
+            return apply_within(
+                approved_digest, context, lambda: plan(*call, receipt), lambda: execute(*call), policies
+            )
+
+        return self.work(unit, place, act, spec=document.resolved_spec, operation=Operation.EXECUTE)
+
+    def recheck(
+        self, prepared: PreparedEnvironment, unit: CheckedUnit, spec: Mapping[str, Any], receipt: ReceiptFacts
+    ) -> VerifyOutcome:
+        """Report the attestations of a current unit again. `spec` is its resolved spec."""
+        from nyl.units.execution import recheck
+
+        resolved = unit.resolved(self.environment, spec)
+        place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
+        self.invocation.workspace.progress(self.environment, f"checking {unit.name} again")
+        return self.work(unit, place, lambda context: recheck(unit.driver, resolved, context, receipt), spec=spec)
+
+    def inspect(self, recorded: RecordedUnit, receipt: ReceiptFacts) -> InspectOutcome:
+        """Check whether an uncertain execution was applied."""
+        from nyl.units.execution import inspect
+
+        unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        outcome = self.work(
+            unit, recorded.place, lambda context: inspect(unit.driver, resolved, context, receipt), recorded=receipt
+        )
+        return Unknown(outcome.message) if isinstance(outcome, Failed) else outcome
+
+    def verify(self, recorded: RecordedUnit, receipt: ReceiptFacts) -> VerifyOutcome:
+        """Check a deployed unit for drift."""
+        from nyl.units.execution import verify
+
+        unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        self.invocation.workspace.progress(self.environment, f"verifying {unit.name}")
+        return self.work(
+            unit, recorded.place, lambda context: verify(unit.driver, resolved, context, receipt), recorded=receipt
+        )
+
+    def tear_down(
+        self,
+        recorded: RecordedUnit,
+        document: DesiredUnit,
+        receipt: ReceiptFacts,
+        order: TeardownOrder,
+        digest: AllowedChange,
+    ) -> TeardownOutcome:
+        """Tear down a recorded unit if its planned change is allowed."""
+        from nyl.units.execution import plan_teardown, tear_down
+
+        unit, resolved = recorded.unit, recorded.unit.resolved(document.unit.environment, document.resolved_spec)
+        policies = None if recorded.is_partly_removed else self.policies_of(unit, document)
+        if recorded.current:
+            from nyl.engine.execution.exclusions import excluded_teardown
+
+            if failed := excluded_teardown(self._silent_context, document, recorded.current):
+                return failed
+
+        def act(context: UnitContext) -> TeardownOutcome:
+            context.obeys_exclusions = not (recorded.current or context.is_preview)
+            call = (unit.driver, resolved, context, receipt)
+            if hasattr(getattr(unit.driver, "teardown", None), "confirms"):
+                return _apply_confirmed(digest, context, resolved, lambda: tear_down(*call, order), policies)
+            return apply_within(
+                digest, context, lambda: plan_teardown(*call), lambda: tear_down(*call, order), policies
+            )
+
+        return self.work(unit, recorded.place, act, recorded=receipt, operation=Operation.TEARDOWN)
+
+    def policies_of(self, unit: CheckedUnit, subject: "Project | DesiredUnit") -> "PolicyCheck | None":
+        """Select the policies for an execution from a project, or for the teardown of a recorded unit."""
+        policies = self.invocation.load_policies() if unit.supports_policies else None
+        if policies is None:
+            return None
+        from nyl.engine.execution.policies import PolicyCheck
+
+        environment = self.invocation.workspace.worktree.environments[self.environment]
+        if isinstance(subject, DesiredUnit):
+            operation, versions = "teardown", policies.for_teardown(environment, subject)
+        else:
+            operation, versions = "execute", policies.for_execution(environment, unit, subject)
+        check = PolicyCheck(
+            self.invocation, self.slots, environment, unit.name, operation, versions, self.policy_results
+        )
+        return check if versions else None
+
+    def in_parallel(
+        self,
+        task_of: "Callable[[str, UnitExecutor], Callable[[], _Outcome]]",
+        units: Iterable[str],
+        needs: Mapping[str, Set[str]] | None = None,
+    ) -> Job[dict[str, _Outcome]]:
+        """Run one task per unit on the invocation's workers, like `WorkerPool.map`.
+
+        Each task gets its own executor, so that the warnings are in name order whichever unit finishes first.
+        """
+        own = {name: replace(self, warnings=[]) for name in sorted(units)}
+        outcomes = yield from self.invocation.workers.map(lambda name: task_of(name, own[name]), own, needs)
+        self.warnings.extend(warning for executor in own.values() for warning in executor.warnings)
+        return outcomes
+
+    def map(
+        self,
+        call: Callable[[str], _Outcome],
+        units: Iterable[str],
+        *,
+        cancel_on_error: bool = False,
+        needs: Mapping[str, Set[str]] | None = None,
+    ) -> dict[str, _Outcome]:
+        """Call a function for each unit name in parallel, outside a job, and return the results in name order.
+
+        With `cancel_on_error`, an exception such as KeyboardInterrupt stops the running tools instead of awaiting them.
+        """
+        pool, name = WorkerPool(self.invocation.slot_count), self.environment
+        job = pool.map(lambda unit: partial(call, unit), set(units), needs)
+        cancellation = self.invocation.workspace.cancellation if cancel_on_error else None
+        return pool.run({name: job}, cancellation=cancellation)[name]
+
+    def work(
+        self,
+        unit: CheckedUnit,
+        place: UnitCheckouts,
+        act: Callable[[UnitContext], _Outcome],
+        approved_digest: str | None = None,
+        spec: Mapping[str, Any] | None = None,
+        recorded: ReceiptFacts | None = None,
+        *,
+        operation: Operation = Operation.PLAN,
+        arguments: Sequence[str] = (),
+        last: ReceiptFacts | None = None,
+    ) -> _Outcome | Failed:
+        """Prepare a slot for a unit and call `act` in it. A failure during preparation has no effects.
+
+        A declared unit passes its resolved `spec` and `last` receipt, and a recorded one passes `recorded` instead.
+        `arguments` are those of a native command.
+        """
+        from nyl.units.context import private_folder
+
+        request = self.claims.requests.get(unit.name)
+        if request is not None and request.error is not None:
+            return self._refuse(unit, request.error)
+        # A script has no claims to find at run time, but a concurrent run may have taken one since the request.
+        starts_script = unit.is_script and operation is Operation.EXECUTE
+        if request is not None and starts_script and (refused := self.claims.confirm(unit.name, request.wanted)):
+            return self._refuse(unit, refused)
+        rendered, workspace = unit.rendered, self.invocation.workspace
+        spec = spec or rendered.spec
+        admitted = admit_unit(spec, workspace.environ, self.secrets, secret_keys(unit.driver, rendered.spec), recorded)
+        if missing := admitted.failure():
+            return replace(missing, started=False)
+        with ExitStack() as stack:
+            slot = stack.enter_context(self.slots.slot())
+            try:
+                checkouts = slot.prepare(place)
+                temporary = stack.enter_context(private_folder())
+                sink = self._sink(unit.name, stack, lambda: context.is_setting_up)
+            except (NylError, OSError) as error:
+                return Failed(
+                    FailureCategory.START, True, f"its checkout could not be prepared: {error}", started=False
+                )
+            context = self._context(unit.name, checkouts, temporary, admitted, sink)
+            assigned = spec.get("env", {}).get("values", {}).keys()
+            context.withheld = frozenset(workspace.environ.keys() - admitted.variables.keys() - assigned)
+            context.approved_digest = approved_digest
+            context.roots = place.roots(checkouts)
+            context.revision = place.contents[MAIN].commit
+            context.source = self.invocation.sources.at(context.revision)
+            context.restore = lambda: slot.prepare(place)
+            context.check_claims = partial(self._confirm, unit) if request else None
+            self._announce(unit, place.warnings(self.environment, unit.driver), context)
+            self.warnings.extend(admitted.warnings(self.environment, unit.name, workspace.secret_variables))
+            start = Start.of(spec, workspace.environ, operation, arguments, workspace.secret_names, recorded or last)
+            if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
+                return stopped
+            call: Callable[[UnitContext], _Outcome | Failed] = act
+            if encrypted := place.encrypted_files(context.roots):
+                from nyl.engine.execution.encrypted_files import guarded
+
+                call = partial(guarded, act, errors=encrypted, driver=unit.driver, operation=operation)
+            failed = True
+            try:
+                outcome = call(context)
+                # A denial is not the tool's failure, and its set-up output would bury the policy's.
+                is_denied = isinstance(outcome, Failed) and outcome.category is FailureCategory.POLICY
+                failed = isinstance(outcome, Failed | Uncertain | Unknown) and not is_denied
+            finally:
+                workspace.listener(OutputEnded(self.environment, unit.name, failed))
+            self.warnings.extend(dict.fromkeys(context.warnings))
+            for change in context.destroyed:
+                address = context.readable(change.address.encode(errors="backslashreplace"))
+                self.destroyed.setdefault(unit.name, []).append(replace(change, address=address))
+            return explain_withheld(outcome, spec, workspace.environ) if isinstance(outcome, Failed) else outcome
+
+    @contextmanager
+    def _silent_context(self, unit: str, spec: Mapping[str, Any], place: UnitCheckouts) -> Iterator[UnitContext]:
+        """Prepare a slot for a query that is not part of a unit's work. Raises NylError or OSError."""
+        from nyl.units.context import private_folder
+
+        admitted = admit_unit(spec, self.invocation.workspace.environ, self.secrets)
+        with self.slots.slot() as slot, private_folder() as temporary:
+            checkouts = slot.prepare(place)
+            context = self._context(unit, checkouts, temporary, admitted, lambda _: None)
+            context.roots = place.roots(checkouts)
+            yield context
+
+    def _preflight(self, unit: CheckedUnit, start: Start, context: UnitContext, *, is_editable: bool) -> Failed | None:
+        """Warn about withheld variables, or return the failure for those that stop the unit."""
+        check = getattr(unit.driver, "check_before_start", None)
+        found = check(start, context) if check else Preflight()
+        choices = Choices(is_editable)
+        if is_editable and (rendered := self.invocation.rendered.get(self.environment)):
+            choices = Choices.of(unit.rendered, rendered.environment, rendered.project.config)
+        if stops := [f"{each.problem}: {choices.fix(each)}" for each in found.withheld if each.stops]:
+            return Failed(FailureCategory.VARIABLES, True, ". ".join(stops), started=False)
+        withheld = (*withheld_targets(start.spec, self.invocation.workspace.environ), *found.withheld)
+        self._announce(unit, (*map(choices.warning, withheld), *(found.warnings if is_editable else ())), context)
+        return start.failure(found.unused)
+
+    def _announce(self, unit: CheckedUnit, warnings: Iterable[Diagnostic], context: UnitContext) -> None:
+        """Print each warning once now, because the report comes too late for a user who wants to cancel the run."""
+        for warning in warnings:
+            self.warnings.append(replace(warning, environment=self.environment, unit=unit.name))
+            if warning.message not in self.announced:
+                self.announced.add(warning.message)
+                context.sink(f"nyl: warning: {warning.message}")
+
+    def _confirm(self, unit: CheckedUnit, claims: Mapping[str, str]) -> Failed | None:
+        error = self.claims.confirm(unit.name, claims)
+        return None if error is None else self._refuse(unit, error)
+
+    def _refuse(self, unit: CheckedUnit, error: NylError) -> Failed:
+        """Report a refused claim. The failure is retryable because checking again has no effect."""
+        self.warnings.append(replace(error.diagnostic, severity=Severity.WARNING, location=unit.rendered.location))
+        return Failed(FailureCategory.OWNERSHIP, True, error.diagnostic.message.rstrip("."), started=False)
+
+    def _context(
+        self, unit: str, checkouts: Mapping[str, Path], temporary: Path, admitted: Admitted, sink: Sink
+    ) -> UnitContext:
+        workspace, secret = self.invocation.workspace, self.invocation.workspace.secret_variables
+        passed = {name: value for name, value in admitted.variables.items() if workspace.environ.get(name) == value}
+        received = (passed[name] for name in secret if name in passed)
+        environment = workspace.worktree.environments.get(self.environment)
+        return UnitContext(
+            checkout=checkouts[MAIN],
+            checkouts={name: path for name, path in checkouts.items() if name != MAIN},
+            temporary=temporary,
+            variables=admitted.variables,
+            secrets=admitted.secrets,
+            masker=tool_masker(admitted.secret_values, passed, workspace.github_secrets(), [self.environment, unit]),
+            runner_values=RunnerValues(passed, workspace.config.public_variables, [self.environment], received),
+            secret_variables=secret,
+            sink=sink,
+            cancellation=workspace.cancellation,
+            shared=workspace.unit_cache_folder,
+            durable=workspace.repository.common_dir / "nyl" / "backups",
+            named_secrets=admitted.named_secrets,
+            runner_variables=workspace.environ,
+            is_preview=environment is not None and environment.is_preview,
+        )
+
+    def _sink(self, unit: str, stack: ExitStack, is_setup: Callable[[], bool]) -> Sink:
+        log = stack.enter_context(self.logs.sink(self.environment, unit)) if self.logs else None
+
+        def show(line: str) -> None:
+            self.invocation.workspace.listener(UnitOutput(self.environment, unit, line, is_setup()))
+            if log is not None:
+                log(line)
+
+        return show
+
+
+@contextmanager
+def open_executor(
+    invocation: Invocation, recorded: RecordedUnits, logs: UnitLogs | None = None
+) -> Iterator[UnitExecutor]:
+    """Create the claim guard and executor for the environment of `recorded`, in the invocation's slots."""
+    claims = ClaimGuard(invocation.states, recorded)
+    with invocation.open_slots() as slots:
+        yield UnitExecutor(recorded.environment, slots, invocation, invocation.secrets, recorded, claims, logs)
+
+
+def apply_within(
+    allowed: AllowedChange,
+    context: UnitContext,
+    plan: Callable[[], PlanOutcome],
+    apply: Callable[[], _Outcome],
+    policies: "PolicyCheck | None" = None,
+) -> _Outcome | Failed | AwaitingApproval:
+    """Call `apply` for a driver that does not confirm its plan. It gets the digest of a separately checked one."""
+    permission = as_permission(allowed)
+    if not permission.needs_plan and policies is None:
+        context.approved_digest = permission.approved_digest
+        return apply()
+    planned = plan()
+    if isinstance(planned, Failed):
+        return replace(planned, started=False)
+    if objection := _objection(permission, planned, context, policies):
+        return objection if isinstance(objection, Failed) else _exceeded(objection, planned)
+    if failed := reset_checkout(context):
+        return replace(failed, started=False)
+    context.approved_digest = planned.digest
+    outcome = apply()
+    if not isinstance(outcome, AwaitingApproval):
+        return outcome
+    return LimitExceeded(outcome.digest, f"its plan changed after it was checked; the new digest is {outcome.digest}")
+
+
+class Fingerprints(Struct):
+    """Evaluates fingerprints in the slots of a run, without secrets."""
+
+    environment: str
+    slots: SlotPool
+    workplace: Callable[[str], UnitCheckouts]
+    environ: Mapping[str, str]
+    cancellation: CancellationToken
+    _known: dict[tuple[str, str], str] = {}
+    secret_values: Callable[[], Iterable[str]] = tuple
+
+    def __call__(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
+        """Return the digest of the fingerprint's output. Raises NYL-FINGERPRINT-FAILED."""
+        key = (unit.name, digest(spec))
+        if key not in self._known:
+            self._known[key] = self._evaluate(unit, argv, spec)
+        return self._known[key]
+
+    def _evaluate(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
+        from nyl.git.worktree.scans import metadata_outside
+        from nyl.units.commands.steps import fingerprint
+        from nyl.units.context import private_folder
+
+        admitted = admit_unit(spec, self.environ, None)
+        with self.slots.slot() as slot, private_folder() as temporary:
+            place = self.workplace(unit.name)
+            # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules. An unavailable
+            # filter fails the unit when it starts; an error here would stop the whole environment.
+            checkouts = slot.prepare(place, all_submodules=False, check_filters=False)
+            roots = place.roots(checkouts)
+            checkout = checkouts.pop(MAIN)
+            context = UnitContext(
+                checkout,
+                temporary,
+                admitted.variables,
+                checkouts,
+                tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name]),
+                cancellation=self.cancellation,
+                revision=place.contents[MAIN].commit,
+                roots=roots,
+            )
+            with metadata_outside(context.roots[MAIN]):
+                return fingerprint(argv, unit.resolved(self.environment, spec), context)
+
+
+class KeyInputs(Struct, frozen=True):
+    """The execution key's inputs other than the spec. Fingerprints are skipped if `fingerprints` is None."""
+
+    contents: Mapping[str, UnitContents]
+    inputs: Mapping[str, UnitInputs]
+    fingerprints: Fingerprints | None
+    _attempted: list[str] = []
+    """The units that `evaluate_in_job` has evaluated, successfully or not."""
+
+    def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
+        """Return a unit's input record, or None if its fingerprint is skipped."""
+        record = self.inputs[unit.name].record
+        argv = self.contents[unit.name].inputs.fingerprint
+        if argv is None:
+            return record
+        if self.fingerprints is None:
+            return None
+        return replace(record, fingerprint=self.fingerprints(unit, argv, resolved_spec))
+
+    def evaluate_in_job(self, units: Iterable[CheckedUnit], workers: WorkerPool) -> Job[None]:
+        """Like `evaluate_ahead`, but let the jobs of other environments run meanwhile."""
+
+        def evaluate(unit: CheckedUnit) -> None:
+            with suppress(NylError):
+                self(unit, unit.rendered.spec)
+
+        ahead = {unit.name: unit for unit in self._independent(units)}
+        self._attempted.extend(ahead)
+        yield from workers.map(lambda name: partial(evaluate, ahead[name]), ahead)
+
+    def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
+        """Evaluate in parallel the fingerprints that need no reference. Failures recur during resolution."""
+        ahead = [] if self._attempted else self._independent(units)
+        if len(ahead) > 1:
+            from concurrent.futures import ThreadPoolExecutor
+
+            with ThreadPoolExecutor(concurrency) as pool:
+                for future in [pool.submit(self, unit, unit.rendered.spec) for unit in ahead]:
+                    future.exception()
+
+    def _independent(self, units: Iterable[CheckedUnit]) -> list[CheckedUnit]:
+        return [
+            unit
+            for unit in units
+            if self.contents[unit.name].inputs.fingerprint and not (unit.references or unit.promotions)
+        ]
+
+
+def _other_preview_spec(prepared: PreparedEnvironment, unit: str) -> Mapping[str, Any] | None:
+    project = prepared.rendered.project
+    document = next(each for each in project.selected(prepared.environment) if each.name == unit)
+    return project.spec_of(document, other_preview(prepared.environment))
+
+
+def _apply_confirmed(
+    allowed: AllowedChange,
+    context: UnitContext,
+    unit: ResolvedUnit,
+    apply: Callable[[], _Outcome],
+    policies: "PolicyCheck | None",
+) -> _Outcome | AwaitingApproval:
+    """Call `apply` for a driver that submits its plan through `context.confirm`."""
+    from nyl.units.execution import checked_plan
+
+    permission = as_permission(allowed)
+    if not (permission.needs_plan or permission.approved_digest or policies):
+        return apply()
+    stops: list[LimitExceeded] = []
+
+    def check(submitted: Planned, text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
+        planned = checked_plan(unit, context, lambda: submitted)
+        if isinstance(planned, Failed):
+            return replace(planned, started=False)
+        objection = _objection(permission, planned, context, policies)
+        if not isinstance(objection, Stop):
+            return objection
+        described = checked_plan(unit, context, lambda: replace(submitted, text=text())) if text else planned
+        stops.append(_exceeded(objection, described if isinstance(described, Planned) else planned))
+        return AwaitingApproval(planned.digest)
+
+    context.check_plan = check
+    outcome = apply()
+    return stops[-1] if stops and isinstance(outcome, AwaitingApproval) else outcome
+
+
+def _objection(
+    permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
+) -> Failed | Stop | None:
+    """Return the failure or the stop that keeps a plan from being applied."""
+    results = policies.enforce(planned, context, waives=permission.waives_policies(planned)) if policies else ()
+    return results if isinstance(results, Failed) else check_change(planned, permission, results)
+
+
+def _exceeded(stop: Stop, planned: Planned) -> LimitExceeded:
+    return LimitExceeded(planned.digest, stop.text, replace(planned, document=None), stop.cause)

@@ -1,0 +1,119 @@
+"""Ask a driver which resources a new unit would use, without running the unit."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.execution.claims import ClaimGuard
+from nyl.engine.model.references import is_reference
+from nyl.engine.prepare.checkouts import plan_checkouts
+from nyl.engine.prepare.environment import PreparedEnvironment, render_environment
+from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.validation import has_claims
+from nyl.engine.rules.claims import Claimant, established
+from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
+from nyl.units.claims import ABSENT
+from nyl.units.driver import Capability, ReceiptFacts
+from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.executor import UnitExecutor
+    from nyl.units.context import UnitContext
+
+_STOPPED = Failed(FailureCategory.OWNERSHIP, True, "only its claims were requested")
+
+
+class ClaimFinder(Struct):
+    """Starts a declared unit's plan and stops it as soon as the driver reports its claims.
+
+    For Terraform that runs `init` and reads the state's lineage. The unit's producers need not have run.
+    """
+
+    executor: "UnitExecutor"
+    commit: str
+    _prepared: dict[str, PreparedEnvironment] = {}
+
+    def __call__(self, declared: Claimant) -> Claims | str:
+        """Return a unit's claims with their instance ids, or the reason that they cannot be read."""
+        from nyl.units.execution import plan
+
+        try:
+            prepared = self._prepare(declared.environment)
+        except NylError as error:
+            return error.diagnostic.message
+        unit = prepared.units.get(declared.name)
+        spec = _without_references(unit.rendered.spec) if unit else {}
+        if unit is None or Capability.PLAN not in unit.driver.capabilities(spec):
+            return declared.claims or {}
+        found: list[Claims] = []
+
+        def stop(claims: Mapping[str, str]) -> Failed:
+            found.append(claims)
+            return _STOPPED
+
+        def act(context: "UnitContext") -> PlanOutcome:
+            context.check_claims, context.wants_only_claims = stop, True
+            return plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
+
+        invocation = self.executor.invocation
+        invocation.workspace.progress(prepared.name, f"reading the claims of {unit.name}")
+        # A separate guard keeps this run's requests from applying to a unit of the same name.
+        guard = ClaimGuard(invocation.states, self.executor.recorded)
+        executor = replace(self.executor, environment=prepared.name, claims=guard, logs=None, warnings=[])
+        outcome = executor.work(
+            unit, plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name]), act, spec=spec
+        )
+        if found:
+            return found[0]
+        return outcome.message if isinstance(outcome, Failed) else declared.claims or {}
+
+    def _prepare(self, name: str) -> PreparedEnvironment:
+        if name not in self._prepared:
+            invocation = self.executor.invocation
+            workspace, rendered = invocation.workspace, invocation.rendered.get(name)
+            if rendered is None or rendered.source.commit != self.commit:
+                declared = workspace.project_at(self.commit).environments[name]
+                rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
+            self._prepared[name] = replace(invocation, rendered={name: rendered}, failures={}).prepare(name)
+        return self._prepared[name]
+
+
+def probe_claims(
+    executor: "UnitExecutor", prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
+) -> Claims | Failed:
+    """Read the claims of a preview's unit that has applied nothing yet. An empty state counts as absent.
+
+    This precedes the start record, which therefore lists only a state that was empty. If the run is killed, its claims
+    show whether the resources in that state are the preview's own.
+    """
+    from nyl.units.execution import plan
+
+    name, spec = document.unit.name, document.resolved_spec
+    unit, found = prepared.units[name], list[Claims]()
+    can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
+    if unit.is_script or not can_probe or (observed is not None and established(observed.claims)):
+        return {}
+
+    def act(context: "UnitContext") -> Claims | Failed:
+        def stop(claims: Mapping[str, str]) -> Failed:
+            found.append(dict.fromkeys(claims, ABSENT) if context.claims_are_empty else claims)
+            return _STOPPED
+
+        context.check_claims, context.wants_only_claims = stop, True
+        outcome = plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
+        return found[0] if found else outcome if isinstance(outcome, Failed) else {}
+
+    prober = replace(executor, claims=ClaimGuard(executor.invocation.states, executor.recorded), warnings=[])
+    result = prober.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), act, spec=spec)
+    return replace(result, started=False) if isinstance(result, Failed) else result
+
+
+def _without_references(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return {key: _without_references(item) for key, item in value.items() if not is_reference(item)}
+    if isinstance(value, list):
+        return [_without_references(item) for item in value if not is_reference(item)]
+    return value

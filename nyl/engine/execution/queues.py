@@ -1,0 +1,283 @@
+"""The agendas that execute ready units and inspect uncertain ones.
+
+With the recovery policy `inspect`, the driver receives the recorded document of an uncertain execution and checks
+whether it was applied. Resolution continues from that result.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Protocol
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.execution.claims import ClaimGuard
+from nyl.engine.execution.work import (
+    Agenda,
+    Ended,
+    RunFacts,
+    RunOutcome,
+    Started,
+    Unblocked,
+    approval_of,
+    changes_of,
+    condition_checkpoint,
+    desired_document,
+    receipt_checkpoint,
+    with_secret_ranges,
+)
+from nyl.engine.prepare.recorded_units import RecordedUnit
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.rules.attempts import start_record, with_own_version, without_start
+from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
+from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import Permission, allowed_change
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit, Work
+from nyl.units.driver import ReceiptFacts, RecoveryPolicy
+from nyl.units.outcomes import Failed, InspectOutcome, NotApplied, Outcome, Succeeded, Uncertain, Unknown
+
+ReadRecorded = Callable[[Sequence[DesiredUnit]], Mapping[str, RecordedUnit | NylError]]
+"""Loads recorded units with their files, or an error for each that is unavailable."""
+
+
+InspectUnit = Callable[[RecordedUnit, ReceiptFacts], InspectOutcome]
+"""Inspects a recorded unit in its own slot. Never raises."""
+
+
+class Executor(Protocol):
+    """Executes one unit in its own slot. Called from one thread per slot."""
+
+    def __call__(
+        self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: Permission
+    ) -> Outcome:
+        """Execute a unit if its planned change is allowed. `receipt` is its previous one. Never raises."""
+
+
+class Executions(Struct, frozen=True):
+    """Executes the ready units, limited to `only` if given."""
+
+    facts: RunFacts
+    units: Mapping[str, CheckedUnit]
+    resolver: Resolver
+    execute: Executor
+    only: frozenset[str] | None = None
+    stops_at_waits: bool = False
+    """Whether to start no more units once one awaits approval (--fail-fast)."""
+    claims: ClaimGuard | None = None
+    probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
+    """Reads the claims of a preview's unit before its start is recorded."""
+    is_preview: bool = False
+    _previous: dict[str, DesiredUnit | None] = {}
+    """The documents that the start records replaced."""
+
+    @property
+    def ledger(self) -> Ledger:
+        """The units' current documents and results."""
+        return self.resolver.ledger
+
+    def total(self, ended: Collection[str]) -> int:
+        """Return the number of units in the environment."""
+        return len(self.units)
+
+    def ready(self, ended: Collection[str]) -> list[str]:
+        """Return the units that may run now, sorted by name."""
+        if self.stops_at_waits and self.resolver.awaiting(self.only):
+            return []
+        names = [name for name in self.resolver.ready(self.only) if name not in ended]
+        if names and self.claims:
+            resolutions = self.resolver.resolutions
+            pending = {name for name, resolution in resolutions.items() if not resolution.decision.readable}
+            pending &= self.only or pending
+            self.claims.preload((self.units[name] for name in pending), self.facts.source_commit)
+        return names
+
+    def advance(self, name: str) -> Unblocked:
+        """Resolve a unit and the consumers that waited only for it."""
+        decisions, evaluations = self.resolver.advance(name)
+        unblocked = Unblocked(deferred=evaluations)
+        for unit, decision in decisions.items():
+            if decision.inspecting or (self.only is not None and unit not in self.only):
+                continue
+            if decision.status is DecisionStatus.READY:
+                unblocked.ready.append(unit)
+            elif decision.status is DecisionStatus.AWAITING_APPROVAL:
+                unblocked.stops = self.stops_at_waits
+        return unblocked
+
+    def converges(self, name: str) -> bool:
+        """Return whether a ready unit's recovery policy is `converge`."""
+        spec = self.resolver.resolutions[name].resolved_spec
+        return spec is not None and recovery_policy(self.units[name], spec) is RecoveryPolicy.CONVERGE
+
+    def begin(self, name: str) -> Started:
+        """Build a unit's desired document and reserve its claims."""
+        unit, resolution = self.units[name], self.resolver.resolutions[name]
+        recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
+        self._previous[name] = recorded
+        document = with_secret_ranges(self.facts, desired_document(self.facts, unit, resolution, recorded))
+        document = start_record(document, recorded, observed)
+        previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
+        if previous is not None:
+            document = replace(document, previous_commit=previous)
+        found, commit = self.probe(document, observed) if self.probe else None, self.facts.source_commit
+        failure = found if isinstance(found, Failed) else None
+        if isinstance(found, Failed):
+            document = replace(document, claims=(recorded.claims if recorded else None) or {})
+        elif request := self.claims and self.claims.request(document, Work.EXECUTION, self.ledger, commit, found):
+            document = replace(document, claims=request.reserved)
+        if self.is_preview and not self._is_refused(name):
+            document = with_own_version(document, observed)
+        decision = resolution.decision
+        allowed = allowed_change(decision.approval, decision.limit)
+        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
+        return Started(
+            self.facts.environment,
+            unit,
+            document,
+            decision,
+            lambda: _retryable_if_unstarted(failure or self.execute(unit, document, receipt, allowed)),
+            changes_of(unit, resolution, self.ledger),
+        )
+
+    def _is_refused(self, name: str) -> bool:
+        request = self.claims.requests.get(name) if self.claims else None
+        return request is not None and request.error is not None
+
+    def checkpoint(self, ended: Ended) -> Checkpoint:
+        """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
+        name, result = ended.unit, self._result(ended)
+        request = self.claims.requests.get(name) if self.claims else None
+        if request is not None:
+            result = replace(result, observed=request.with_owner(result.observed))
+        if isinstance(ended.outcome, Failed) and not ended.outcome.started:
+            observed = self.ledger.observed_of(name)
+            self.ledger.desired[name] = without_start(ended.started.document, self._previous[name], observed)
+            return result
+        if request and (request.confirmed or isinstance(ended.outcome, Succeeded)):
+            return replace(result, observed=replace(result.observed, claims=request.wanted))
+        return result
+
+    def _result(self, ended: Ended) -> Checkpoint:
+        """Return a new receipt, or a condition with the previous receipt, artifacts and attestations."""
+        unit, document, outcome = ended.started.unit, ended.started.document, ended.outcome
+        if isinstance(outcome, Succeeded):
+            approval = approval_of(self.facts, ended.started.decision)
+            return receipt_checkpoint(self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval)
+        assert isinstance(outcome, Failed | Uncertain)
+        before = self.ledger.results.get(unit.name)
+        recorded = self.ledger.observed_of(unit.name)
+        condition = condition_checkpoint(self.facts, document, outcome, recorded, ended.ended_at)
+        return replace(condition, artifacts=before.artifacts, attestations=before.attestations) if before else condition
+
+    def renew(self, names: Iterable[str]) -> None:
+        """Resolve the units and their dependents again."""
+        self.resolver.renew(names)
+
+
+def resolve_again(resolver: Resolver, outcome: RunOutcome, ledger: Ledger) -> None:
+    """Resolve against a newer state. Units that succeeded run again only if their execution key changed."""
+    resolver.rebase(ledger)
+    for name, ended in list(outcome.ended.items()):
+        if not isinstance(ended.outcome, Succeeded):
+            continue
+        if resolver.resolutions[name].key != ended.started.document.execution_key:
+            del outcome.ended[name]
+
+
+class Inspections(Struct):
+    """Inspects the uncertain units, limited to `only` if given."""
+
+    units: Mapping[str, CheckedUnit]
+    facts: RunFacts
+    resolver: Resolver
+    read: ReadRecorded
+    inspect: InspectUnit
+    only: frozenset[str] | None = None
+    _read: dict[str, RecordedUnit | NylError] = {}
+
+    @property
+    def ledger(self) -> Ledger:
+        """The units' current documents and results."""
+        return self.resolver.ledger
+
+    def total(self, ended: Collection[str]) -> int:
+        """Return the number of units in the environment."""
+        return len(self.units)
+
+    def ready(self, ended: Collection[str]) -> list[str]:
+        """Return the units that can be inspected now, sorted by name."""
+        names = [name for name in self.resolver.inspectable(self.only) if name not in ended]
+        documents = {name: self.ledger.desired_of(name) for name in names}
+        unread = [document for name, document in documents.items() if document is not None and name not in self._read]
+        if unread:
+            self._read |= self.read(unread)
+        return [name for name, document in documents.items() if document is not None]
+
+    def advance(self, name: str) -> Unblocked:
+        """Leave further inspections to `ready`, which may have to fetch their files."""
+        return Unblocked()
+
+    def converges(self, name: str) -> bool:
+        """Return True, because an inspection has no effects."""
+        return True
+
+    def begin(self, name: str) -> Started:
+        """Start from the recorded document, so that a crash leaves the same execution uncertain."""
+        recorded, decision = self._read[name], self.resolver.resolutions[name].decision
+        environment, document = self.facts.environment, self.ledger.desired_of(name)
+        assert document is not None
+        if isinstance(recorded, NylError):
+            unreadable = Unknown(recorded.diagnostic.message)
+            return Started(environment, self.units[name], document, decision, lambda: unreadable)
+        receipt = self.ledger.facts_of(name)
+        return Started(environment, recorded.unit, document, decision, lambda: self.inspect(recorded, receipt))
+
+    def checkpoint(self, ended: Ended) -> Checkpoint:
+        """Return a receipt, with any later repair, if the execution was applied. Otherwise keep the condition."""
+        outcome, name, document = ended.outcome, ended.unit, ended.started.document
+        observed = self.ledger.observed_of(name)
+        assert isinstance(outcome, Succeeded | NotApplied | Unknown)
+        self.ledger.inspected[name] = outcome
+        if isinstance(outcome, Succeeded):
+            unit, approval = ended.started.unit, self.ledger.takeover.approvals.get(name)
+            checkpoint = receipt_checkpoint(
+                self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval
+            )
+            return replace(checkpoint, observed=replace(checkpoint.observed, repair=repair_of(observed)))
+        assert observed is not None
+        return Checkpoint(observed)
+
+    def renew(self, names: Iterable[str]) -> None:
+        """Resolve the units and their dependents again."""
+        self.resolver.renew(names)
+
+
+def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
+    """Remove inspections that did not make their unit current from the outcome, so that its resolution applies."""
+    for name, ended in list(outcome.ended.items()):
+        if not ended.started.decision.inspecting:
+            continue
+        if not isinstance(ended.outcome, Succeeded) or resolver.resolutions[name].status is not DecisionStatus.CURRENT:
+            del outcome.ended[name]
+
+
+def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[Agenda]:
+    """Yield inspections and executions in turn, while executions unblock further inspections."""
+    seen: list[str] = []
+    while True:
+        yield inspections
+        yield executions
+        left = inspections.resolver.inspectable(inspections.only)
+        if left in ([], seen):
+            return
+        seen = left
+
+
+def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
+    """An operator has no effects to check after such a failure, whatever the unit's recovery policy."""
+    if isinstance(outcome, Failed) and not outcome.started:
+        return replace(outcome, retryable=True)
+    return outcome

@@ -1,0 +1,80 @@
+"""Warn about consumers that stay current although their producer was torn down and created again.
+
+The execution key alone decides whether a consumer runs, so a migration is skipped if its new, empty database has the
+same host. See "Execution keys and receipts" in the Runs reference.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.text import enumerated
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.attempts import declared_producers
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.execution_key import rerun_dependencies
+from nyl.engine.rules.ledger import Ledger
+from nyl.project.units import UnitAddress
+
+_RUNS_ANYWAY = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+
+
+def recreation_warnings(
+    units: Mapping[str, CheckedUnit], resolutions: Mapping[str, Resolution], ledger: Ledger
+) -> Iterator[Diagnostic]:
+    """Yield one warning for each producer that this run created again, and whose consumers have not run since."""
+    created = {name for name in ledger.results if _is_created(name, ledger)}
+    consumers = defaultdict[str, list[CheckedUnit]](list)
+    for name, unit in units.items():
+        if resolutions[name].status in _RUNS_ANYWAY:
+            continue
+        for producer in created.intersection(unit.needs):
+            if _has_result_for_former(unit, producer, ledger):
+                consumers[producer].append(unit)
+    for producer in sorted(consumers):
+        yield _warning(ledger.snapshot.environment, producer, consumers[producer])
+
+
+def _is_created(name: str, ledger: Ledger) -> bool:
+    """Return whether the run records the first receipt of an incarnation."""
+    before = ledger.snapshot.observed.get(name)
+    after = ledger.observed_of(name)
+    if after is None or after.receipt is None:
+        return False
+    return before is None or before.receipt is None or before.unit.uid != after.unit.uid
+
+
+def _has_result_for_former(consumer: CheckedUnit, producer: str, ledger: Ledger) -> bool:
+    """Return whether a consumer already used the producer before this run, and has the same receipt as then."""
+    environment = ledger.snapshot.environment
+    recorded = ledger.snapshot.desired.get(consumer.name)
+    before = ledger.snapshot.observed.get(consumer.name)
+    after = ledger.observed_of(consumer.name)
+    if not (recorded and before and before.receipt and after and after.receipt == before.receipt):
+        return False
+    if UnitAddress(producer) in (each.seen_from(environment) for each in rerun_dependencies(consumer.rendered.spec)):
+        return False
+    # A consumer that has only now been made to depend on a new unit has lost nothing.
+    used = (UnitAddress(each.unit, each.environment).seen_from(environment) for each in declared_producers(recorded))
+    return UnitAddress(producer) in used
+
+
+def _warning(environment: str, producer: str, consumers: list[CheckedUnit]) -> Diagnostic:
+    names = [unit.name for unit in consumers]
+    unsafe = [unit.name for unit in consumers if needs_approval_to_rerun(unit)]
+    reapply = command("reconcile", environment, unit=names, reapply=True, reason=REASON, approve=unsafe)
+    return Diagnostic(
+        Code.PRODUCER_RECREATED,
+        f"unit {producer} was created again, but these consumers have not run since: {enumerated(names)}",
+        Sentence(
+            "if that work must be repeated, run ",
+            reapply,
+            f"; to repeat it whenever {producer} runs, add `{{unit: {producer}, rerun: true}}` to `spec.dependsOn`",
+        ),
+        Severity.WARNING,
+        environment,
+        producer,
+    )

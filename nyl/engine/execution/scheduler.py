@@ -1,0 +1,438 @@
+"""Start each unit as soon as its producers have finished and a slot is free.
+
+A result shares one push with the start records that it unblocks, and those units start only after that push succeeds.
+The push also reads new holds, so a start is recorded only when its slot is free. Results that arrive during a push
+share the next one. Slow evaluations run in slots, so they never delay a push.
+"""
+
+import heapq
+import math
+import queue
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from nyl.core import faults
+from nyl.core.clock import Clock, Instant
+from nyl.core.diagnostics import NylError
+from nyl.core.process.cancellation import CancellationToken
+from nyl.engine.execution.work import Agenda, AnyOutcome, Ended, RunFacts, RunOutcome, Started, approvals_of
+from nyl.engine.model.events import Listener, UnitEnded, UnitStarted, WaveStarted
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import LimitExceeded
+from nyl.state.leasing.session import Session
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.state.model.snapshot import Batch
+from nyl.units.outcomes import AwaitingApproval, Failed, Succeeded, Uncertain, Unknown, Waiting
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+_CANCEL_POLL_SECONDS = 0.2
+_MAX_WINDOW_FACTOR = 8
+_MANY_TURNS = 8
+_LINGER_SHARE = 0.5
+_MAX_LINGER = 0.1
+
+WITHDRAW_AFTER_SECONDS = 1.0
+"""Exported for compatibility. The scheduler does not queue units."""
+
+
+class Evaluated(Struct, frozen=True):
+    """The end of a deferred evaluation."""
+
+    unit: str
+    error: Exception | None = None
+
+
+class Lookahead:
+    """Decides how long to wait for more results, so that units that finish together share a push.
+
+    `window`, `observe` and `close` exist for compatibility. The scheduler does not record starts before their slots are
+    free, because such a unit would miss a hold that arrives while it waits.
+    """
+
+    def __init__(self, slots: int) -> None:
+        self._slots = slots
+        self.window = slots
+        """The maximum number of unfinished units with a start record."""
+
+        self.linger = 0.0
+        """Seconds to wait for more results after the first."""
+
+    def pushed(self, seconds: float) -> None:
+        """Batch the results that arrive within a fraction of the last push's duration."""
+        self.linger = min(seconds * _LINGER_SHARE, _MAX_LINGER)
+
+    def close(self) -> None:
+        """Shrink the window to the number of slots."""
+        self.window = self._slots
+
+    def observe(self, pending: int, waiting: int) -> None:
+        """Adjust the window before a push. `pending` units are unfinished; `waiting` units have no start record."""
+        if waiting <= self._slots * _MANY_TURNS:
+            self.close()
+        elif pending == 0:
+            self.window = min(self.window * 2, self._slots * _MAX_WINDOW_FACTOR)
+        elif pending > self._slots:
+            self.window = max(self._slots, self.window // 2)
+
+
+class Dispatcher:
+    """Runs units on one thread per slot. Call its methods only from the run's thread."""
+
+    def __init__(self, slots: int, clock: Clock, listener: Listener) -> None:
+        self._clock = clock
+        self._listener = listener
+        from concurrent.futures import ThreadPoolExecutor
+
+        self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
+        self._futures: dict[str, Future[None]] = {}
+        self._ended: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
+        self._slots = slots
+        self._timeouts: dict[str, timedelta] = {}
+        self._began: dict[str, Instant] = {}
+        self.unsuccessful: list[str] = []
+        """The units that failed, are uncertain or await approval, including those that `ended` has not returned yet."""
+        self.succeeded: dict[str, Ended] = {}
+        """The successful executions that `ended` has not returned yet."""
+
+    def __enter__(self) -> "Dispatcher":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._pool.shutdown()
+
+    @property
+    def pending(self) -> int:
+        """The number of queued or running units, and of results that `ended` has not returned yet."""
+        return len(self._futures)
+
+    def start(self, started: Started) -> None:
+        """Queue a unit for the next free slot."""
+        self._timeouts[started.unit.name] = started.unit.rendered.timeout
+        self._futures[started.unit.name] = self._pool.submit(self._work, started)
+
+    def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
+        """Run a deferred evaluation in a free slot. `timeout` only counts toward `due`."""
+        self._timeouts[name] = timeout
+        self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
+
+    def due(self, starting: Collection[timedelta]) -> Instant | None:
+        """Return when the pending work and new work with the `starting` timeouts must end, or None without any."""
+        # Slot threads add entries meanwhile, so iterate over a copy.
+        began = dict(self._began)
+        ends = [at + self._timeouts[name] for name, at in began.items()]
+        queued = [*starting, *(self._timeouts[name] for name in self._futures if name not in began)]
+        if queued:
+            now, turns = self._clock.now(), math.ceil(len(queued) / self._slots)
+            free_at = now if len(began) + len(queued) <= self._slots else max([now, *ends])
+            ends.append(free_at + max(queued) * turns)
+        return max(ends, default=None)
+
+    def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
+        """Cancel and return the queued units, or those in `names`. They have had no effect."""
+        wanted = self._futures if names is None else self._futures.keys() & names
+        withdrawn = frozenset(name for name in wanted if self._futures[name].cancel())
+        for name in withdrawn:
+            del self._futures[name]
+        return withdrawn
+
+    def ended(
+        self, cancellation: CancellationToken, *, wait: bool, linger: float, patience: float = math.inf
+    ) -> list[Ended | Evaluated]:
+        """Return the units and evaluations that have finished.
+
+        With `wait`, block up to `patience` seconds for the first result, unless no unit is running or the run is
+        cancelled. Then wait up to `linger` seconds for more results, so that they share a push.
+        """
+        results: list[Ended | Evaluated] = []
+        # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
+        cancelled_before = cancellation.cancelled
+        while wait and self._futures and not results and patience > 0 and cancellation.cancelled == cancelled_before:
+            self._collect(results, _CANCEL_POLL_SECONDS)
+            patience -= _CANCEL_POLL_SECONDS
+        until = self._clock.monotonic() + linger
+        while results and self._futures and (left := until - self._clock.monotonic()) > 0:
+            self._collect(results, left)
+        while not self._ended.empty():
+            self._collect(results, 0)
+        return results
+
+    def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
+        with suppress(queue.Empty):
+            ended = self._ended.get(timeout=seconds)
+            del self._futures[ended.unit], self._began[ended.unit]
+            self.succeeded.pop(ended.unit, None)
+            results.append(ended)
+
+    def _evaluate(self, name: str, evaluation: Callable[[], None]) -> None:
+        self._began[name] = self._clock.now()
+        try:
+            evaluation()
+        except Exception as error:
+            self._ended.put(Evaluated(name, error))
+        else:
+            self._ended.put(Evaluated(name))
+
+    def _work(self, started: Started) -> None:
+        self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
+        began_at, tick = self._clock.now(), self._clock.monotonic()
+        self._began[started.unit.name] = began_at
+        outcome: AnyOutcome
+        faults.point(f"before work on {started.unit.name}")
+        try:
+            outcome = started.run()
+        except Exception as error:  # a unit that may have started must never be treated as not started
+            outcome = Uncertain(f"nyl failed while the unit ran: {error}")
+        if isinstance(outcome, Failed | Uncertain | Unknown | AwaitingApproval):
+            self.unsuccessful.append(started.unit.name)
+        faults.point(f"after work on {started.unit.name}")
+        ended = Ended(started, outcome, began_at, self._clock.now(), self._clock.monotonic() - tick)
+        self._listener(UnitEnded(started.environment, ended.unit, ended.result, ended.seconds, ended.error))
+        if isinstance(outcome, Succeeded):
+            self.succeeded[ended.unit] = ended
+        self._ended.put(ended)
+
+
+@dataclass
+class _Dispatch:
+    """The units of one agenda that wait for a slot, ordered by how many units had to run before them, then by name."""
+
+    agenda: Agenda
+    dispatcher: Dispatcher
+    waiting: list[tuple[int, str]] = field(default_factory=list)
+    depths: dict[str, int] = field(default_factory=dict)
+    evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
+    stopped: bool = False
+
+    def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
+        """Add units to the queue. A unit that returns to it keeps its position."""
+        for name in names:
+            heapq.heappush(self.waiting, (self.depths.setdefault(name, depth), name))
+
+
+class Scheduler:
+    """Schedules the agendas of one run, in sequence, while `session` holds the lease."""
+
+    def __init__(
+        self,
+        session: Session,
+        facts: RunFacts,
+        *,
+        clock: Clock,
+        listener: Listener,
+        cancellation: CancellationToken,
+        concurrency: int,
+        grace: timedelta,
+        fail_fast: bool = False,
+        resolution_timeout: timedelta = timedelta(minutes=30),
+    ) -> None:
+        self.facts = facts
+        self._session = session
+        self._concurrency = concurrency
+        self._grace = grace
+        self._resolution_timeout = resolution_timeout
+        self._fail_fast = fail_fast
+        self._clock = clock
+        self._listener = listener
+        self._cancellation = cancellation
+        self._lookahead = Lookahead(concurrency)
+        self._withdrawn: set[str] = set()
+        self._must_push = False
+        self._before: dict[str, DesiredUnit | None] = {}
+        self.outcome = RunOutcome()
+
+    def run(self, agenda: Agenda) -> RunOutcome:
+        """Run units until none is ready or the run stops."""
+        ended = self.outcome.ended
+        while not self._stopping and (ready := agenda.ready(ended)):
+            self._listener(WaveStarted(self.facts.environment, len(ready), len(ended), agenda.total(ended)))
+            with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
+                dispatch = _Dispatch(agenda, dispatcher)
+                dispatch.enqueue(ready)
+                try:
+                    self._drain(dispatch)
+                except Exception:  # record the results of the running units first
+                    self._stop(dispatch)
+                    self._drain(dispatch)
+                    raise
+            if not self.outcome.unrecorded:
+                agenda.renew([*dispatch.depths, *agenda.ledger.holds])
+        return self.outcome
+
+    def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
+        """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
+        self.outcome.cancelled = self._cancellation.cancelled
+        if self._stopping:
+            return False
+        deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
+        return self._send(Batch({}, {}, deadline), ledger)
+
+    @property
+    def _stopping(self) -> bool:
+        outcome = self.outcome
+        return (
+            outcome.cancelled or outcome.expired or outcome.stopped_by is not None or outcome.interruption is not None
+        )
+
+    def _drain(self, dispatch: _Dispatch) -> None:
+        """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
+        while dispatch.waiting or dispatch.dispatcher.pending or self._must_push:
+            finished = self._collect(dispatch)
+            self._check_stop(dispatch)
+            for name in finished:
+                self._advance(name, dispatch)
+            names: list[str] = []
+            while self._has_room(dispatch, len(names)):
+                names.append(heapq.heappop(dispatch.waiting)[1])
+            self._push_and_start(names, dispatch)
+
+    def _collect(self, dispatch: _Dispatch) -> list[str]:
+        """Record and return the finished units, waiting for one if there is nothing else to do."""
+        dispatcher = dispatch.dispatcher
+        wait = not (self._must_push or self._has_room(dispatch))
+        results = dispatcher.ended(self._cancellation, wait=wait, linger=self._lookahead.linger)
+        for result in results:
+            if isinstance(result, Ended):
+                self._record_result(result, dispatch.agenda)
+        for result in results:
+            # Raise only after the loop above, so that a failed evaluation loses no result.
+            if isinstance(result, Evaluated):
+                del dispatch.evaluations[result.unit]
+                if result.error is not None and not dispatch.stopped:
+                    raise result.error
+        return [result.unit for result in results]
+
+    def _advance(self, name: str, dispatch: _Dispatch) -> None:
+        if dispatch.stopped:
+            return
+        unblocked = dispatch.agenda.advance(name)
+        dispatch.evaluations |= unblocked.deferred
+        ready = (unit for unit in unblocked.ready if unit not in self.outcome.ended)
+        dispatch.enqueue([*ready, *unblocked.deferred], dispatch.depths[name] + 1)
+        if unblocked.stops:
+            self._stop(dispatch)
+
+    def _has_room(self, dispatch: _Dispatch, starting: int = 0) -> bool:
+        return bool(dispatch.waiting) and dispatch.dispatcher.pending + starting < self._concurrency
+
+    def _check_stop(self, dispatch: _Dispatch) -> None:
+        self.outcome.cancelled = self._cancellation.cancelled
+        self.outcome.expired = self.outcome.expired or self._clock.now() > self._session.lease.deadline
+        if self._fail_fast and self.outcome.stopped_by is None:
+            # Ask the dispatcher, because a unit can fail during the push that records the next start.
+            self.outcome.stopped_by = next(iter(dispatch.dispatcher.unsuccessful), None)
+        if self._stopping or dispatch.stopped:
+            self._stop(dispatch)
+
+    def _stop(self, dispatch: _Dispatch) -> None:
+        dispatch.stopped = True
+        dispatch.waiting.clear()
+        for name in dispatch.dispatcher.withdraw().difference(dispatch.evaluations):
+            self._undo_start(name, dispatch.agenda)
+
+    def _undo_start(self, name: str, agenda: Agenda) -> None:
+        self._revoke_record(name)
+        self.outcome.dispatched.remove(name)
+        before = self._before.pop(name)
+        if before is None:
+            del agenda.ledger.desired[name]
+        else:
+            agenda.ledger.desired[name] = before
+
+    def _revoke_record(self, name: str) -> None:
+        # A start record without a result would make the unit uncertain if this run died.
+        self._withdrawn.add(name)
+        self._must_push = True
+
+    def _await_approval(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
+        """Handle a driver that made no change because its plan differs from the approved one."""
+        self._undo_start(name, agenda)
+        agenda.ledger.replanned[name] = outcome.digest
+        if isinstance(outcome, LimitExceeded):
+            agenda.ledger.stopped[name] = outcome
+
+    def _record_result(self, ended: Ended, agenda: Agenda) -> None:
+        if isinstance(ended.outcome, AwaitingApproval):
+            self._await_approval(ended.unit, ended.outcome, agenda)
+            return
+        if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
+            self.outcome.ended[ended.unit] = ended
+        agenda.ledger.results[ended.unit] = self.outcome.unrecorded[ended.unit] = agenda.checkpoint(ended)
+        self._must_push = True
+
+    def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:
+        agenda, dispatcher, timeout = dispatch.agenda, dispatch.dispatcher, self._resolution_timeout
+        starting = {name: agenda.begin(name) for name in names if name not in dispatch.evaluations}
+        resolved_by = self._clock.now() + timeout
+        # An evaluation has no start record, and needs a push only to extend the lease.
+        if self._must_push or starting or (names and resolved_by > self._session.lease.deadline):
+            timeouts = [starting[name].unit.rendered.timeout if name in starting else timeout for name in names]
+            # With no unit running, the run resolves, prepares teardowns or writes its transition.
+            if not self._push(starting, (dispatcher.due(timeouts) or resolved_by) + self._grace, dispatch):
+                self._stop(dispatch)
+                return
+        # The run may have been cancelled, or a unit may have failed, during the push.
+        self._check_stop(dispatch)
+        for name in names:
+            if name not in starting:
+                if not dispatch.stopped:
+                    dispatcher.evaluate(name, dispatch.evaluations[name], timeout)
+            elif dispatch.stopped or agenda.ledger.is_held(name):
+                if name not in agenda.ledger.holds:  # the session records no start for these
+                    self._revoke_record(name)
+                self._advance(name, dispatch)
+            else:
+                self._start(starting[name], dispatch)
+
+    def _push(self, starting: Mapping[str, Started], deadline: Instant, dispatch: _Dispatch) -> bool:
+        """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
+        records = {name: started.document for name, started in starting.items()}
+        approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
+        withdrawn = frozenset(self._withdrawn)
+        succeeded = dispatch.dispatcher.succeeded
+
+        def later() -> dict[str, Checkpoint]:
+            return {name: dispatch.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
+
+        batch = Batch(
+            dict(self.outcome.unrecorded), records, deadline, withdrawn, approvals, shortens=True, later=later
+        )
+        self._must_push = False
+        if self._send(batch, dispatch.agenda.ledger):
+            self.outcome.unrecorded.clear()
+            self._withdrawn.clear()
+            return True
+        self._withdrawn.update(starting)  # the push may have arrived
+        return False
+
+    def _send(self, batch: Batch, ledger: Ledger) -> bool:
+        before = self._clock.monotonic()
+        try:
+            holds = self._session.checkpoint(batch)
+        except NylError as error:
+            self.outcome.interruption = self.outcome.interruption or error.about(environment=self.facts.environment)
+            return False
+        self._lookahead.pushed(self._clock.monotonic() - before)
+        ledger.holds.update(holds)
+        return True
+
+    def _start(self, started: Started, dispatch: _Dispatch) -> None:
+        name, desired = started.unit.name, dispatch.agenda.ledger.desired
+        if name not in self._before:
+            self.outcome.dispatched.append(name)
+        self._before[name] = desired.get(name)
+        desired[name] = started.document
+        dispatch.dispatcher.start(started)
+
+
+def _continues(ended: Ended, before: ObservedUnit | None) -> bool:
+    """Return whether a waiting teardown continues in this run, which requires that it made progress."""
+    outcome, wait = ended.outcome, before.teardown if before else None
+    return isinstance(outcome, Waiting) and outcome.again and (wait is None or wait.progress != outcome.progress)

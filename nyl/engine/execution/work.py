@@ -1,0 +1,449 @@
+"""Define the work that the scheduler runs, and the records of its start and result.
+
+Executions, inspections and teardowns each implement `Agenda`, so that one scheduler serves all three.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Protocol, Self
+
+from msgspec import Struct
+
+import nyl
+from nyl.core.canonical import digest
+from nyl.core.clock import Instant
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.ids import new_id
+from nyl.core.structs import replace
+from nyl.engine.model.results import Explanation, Result
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.step_files import StepFiles
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.approvals import Approver
+from nyl.engine.rules.attempts import last_success
+from nyl.engine.rules.attestations import driver_results, merge_results
+from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.execution_key import changed_inputs
+from nyl.engine.rules.holds import repair_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
+from nyl.git.worktree.status import is_snapshot_ref
+from nyl.state.model.attestations import Subject
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import (
+    Condition,
+    ConditionState,
+    Data,
+    DesiredUnit,
+    LifecycleState,
+    ObservedUnit,
+    Provenance,
+    Receipt,
+    SecretRanges,
+    UnitIdentity,
+    Work,
+)
+from nyl.state.model.snapshot import former_names
+from nyl.units.outcomes import (
+    AwaitingApproval,
+    Failed,
+    FailureCategory,
+    InspectOutcome,
+    NotApplied,
+    Outcome,
+    Removed,
+    Succeeded,
+    TeardownOutcome,
+    Uncertain,
+    Unknown,
+    Waiting,
+)
+
+AnyOutcome = Outcome | TeardownOutcome | InspectOutcome
+
+
+class Started(Struct, frozen=True):
+    """A unit to dispatch: its start record, the reason to run it, and the function to call."""
+
+    environment: str
+    unit: CheckedUnit
+    document: DesiredUnit
+    decision: Decision
+    run: Callable[[], AnyOutcome]
+    changed: Explanation | None = None
+
+
+class Unblocked(Struct):
+    """The units that no longer wait for another unit."""
+
+    ready: list[str] = []
+    deferred: dict[str, Callable[[], None]] = {}
+    """Units to decide on after the next push, each with an evaluation to run in a slot first."""
+    stops: bool = False
+    """Whether no more units may start, because one awaits approval under --fail-fast."""
+
+
+class RunFacts(Struct, frozen=True):
+    """The values that all documents of a run share."""
+
+    environment: str
+    run: str
+    source_commit: str
+    source_revision: str
+    read_desired: str
+    operation: str = "reconcile"
+    """The name in leases, run records and transitions."""
+    reason: str = ""
+    """The operator's --reason."""
+    approver: Approver | None = None
+    """None if the invocation has no approvals."""
+    reapply: Data = {}
+    """Who forced units with --reapply, and why."""
+    secret_values: Callable[[], Collection[str]] = tuple
+    """Returns the GitHub secrets that stored documents locate."""
+    secret_variables: Callable[[], Collection[str]] = tuple
+    """Returns the names of the variables that have the value of a GitHub secret."""
+
+    def locate_secrets(self, values: Data) -> SecretRanges:
+        """Return the positions of the known GitHub secrets in values that are about to be stored."""
+        if not (values and (secrets := self.secret_values())):
+            return {}
+        from nyl.core.masking import secret_ranges
+
+        return secret_ranges(values, secrets)
+
+    @classmethod
+    def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
+        """Return the facts of a run that is only predicted, and so has no run ID."""
+        return cls(environment, "", source.commit, source.revision, read_desired)
+
+
+class Ended(Struct, frozen=True):
+    """The outcome and duration of an execution, teardown or inspection."""
+
+    started: Started
+    outcome: AnyOutcome
+    began_at: Instant
+    ended_at: Instant
+    seconds: float
+
+    @property
+    def unit(self) -> str:
+        """The unit's name."""
+        return self.started.unit.name
+
+    @property
+    def is_denied(self) -> bool:
+        """Whether a policy denied the plan."""
+        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.POLICY
+
+    @property
+    def is_misunderstood(self) -> bool:
+        """Whether a withheld variable, such as one with `-target`, shows that the operator meant something else."""
+        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
+
+    @property
+    def result(self) -> Result:
+        """The outcome as a result."""
+        match self.outcome:
+            case Succeeded():
+                decision = self.started.decision
+                return Result.RECOVERED if decision.recovering or decision.inspecting else Result.EXECUTED
+            case Removed():
+                return Result.REMOVED
+            case Waiting():
+                return Result.TEARING_DOWN
+            case Uncertain() | Unknown() | NotApplied():
+                return Result.UNCERTAIN
+            case AwaitingApproval():
+                return Result.AWAITING_APPROVAL
+            case Failed():
+                return Result.FAILED
+
+    @property
+    def error(self) -> str:
+        """The reason the unit did not complete; empty on success."""
+        match self.outcome:
+            case Succeeded() | Removed():
+                return ""
+            case Waiting() | Uncertain() | LimitExceeded():
+                return self.outcome.reason
+            case Unknown():
+                return f"an inspection could not determine its effects: {self.outcome.reason}"
+            case AwaitingApproval():
+                return digest_mismatch_reason(self.outcome.digest)
+            case NotApplied():
+                return "an inspection found no effects, so the unit can run again"
+            case Failed():
+                return self.outcome.message
+
+
+class RunOutcome(Struct):
+    """A run's progress and results, in dispatch order."""
+
+    dispatched: list[str] = []
+    ended: dict[str, Ended] = {}
+    stopped_by: str | None = None
+    """The unit after whose failure --fail-fast stopped the run."""
+    cancelled: bool = False
+    expired: bool = False
+    """Whether the lease passed its deadline, after which no unit may start."""
+    interruption: NylError | None = None
+    """The error that prevented further writes, such as a lost lease."""
+    unrecorded: dict[str, Checkpoint] = {}
+    """Results that have not been pushed."""
+
+
+class Agenda(Protocol):
+    """A source of work for the scheduler. Used only from the run's thread."""
+
+    @property
+    def ledger(self) -> Ledger:
+        """The units' current documents and results."""
+
+    def total(self, ended: Collection[str]) -> int:
+        """Return the total number of units, for progress output."""
+
+    def ready(self, ended: Collection[str]) -> list[str]:
+        """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
+
+    def advance(self, name: str) -> Unblocked:
+        """Decide on a unit that finished, was held or was evaluated, and on the units that waited only for it.
+
+        Results may still be unpushed, so slow work must be deferred.
+        """
+
+    def converges(self, name: str) -> bool:
+        """Return whether a ready unit is safe to run again after a crash."""
+
+    def begin(self, name: str) -> Started:
+        """Return a unit's start record and the function to call after the record is pushed."""
+
+    def checkpoint(self, ended: Ended) -> Checkpoint:
+        """Return the checkpoint for a finished unit."""
+
+    def renew(self, names: Iterable[str]) -> None:
+        """Update all decisions that finished or held units affect. Called while none is running."""
+
+
+def desired_document(
+    facts: RunFacts, unit: CheckedUnit, resolution: Resolution, recorded: DesiredUnit | None
+) -> DesiredUnit:
+    """Return a resolved unit's desired document. A unit without an incarnation gets a new uid."""
+    assert resolution.key is not None
+    assert resolution.resolved_spec is not None
+    assert resolution.inputs is not None
+    rendered = unit.rendered
+    uid = (recorded.unit.uid if recorded else None) or new_id()
+    document = DesiredUnit(
+        unit=UnitIdentity(facts.environment, unit.name, uid, rendered.api_version, rendered.kind),
+        lifecycle=LifecycleState.ACTIVE,
+        source_commit=facts.source_commit,
+        source_revision=facts.source_revision,
+        spec=rendered.spec,
+        resolved_spec=resolution.resolved_spec,
+        execution_key=resolution.key,
+        inputs=resolution.inputs,
+        provenance=resolution.provenance,
+        readiness=resolution.readiness,
+        extra=recorded.extra if recorded else {},
+        claims=recorded.claims if recorded and recorded.unit.uid else None,
+        former_names=former_names(recorded) if recorded and recorded.unit.uid else (),
+    )
+    return recorded if recorded is not None and _equivalent(recorded, document) else document
+
+
+def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
+    """Locate the secrets in a document that changes anyway. Each job knows other secrets, so they cause no write."""
+    return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
+
+
+def changed_without_running(
+    recorded: DesiredUnit | None, document: DesiredUnit, step_files: StepFiles | None = None
+) -> bool:
+    """Return whether a current unit's document or step scripts have changed, or its snapshot was committed."""
+    if recorded is None:
+        return False
+    if (recorded.spec, recorded.resolved_spec) != (document.spec, document.resolved_spec):
+        return True
+    if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
+        return True
+    if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
+        return True
+    return step_files is not None and step_files.changes(recorded, document).is_safe_update
+
+
+def fetch_step_files(prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger) -> None:
+    """Fetch the recorded commits with which the current scripts' steps are compared."""
+    if prepared.step_files is not None:
+        prepared.step_files.fetch(_current_scripts(prepared, resolutions, ledger).values())
+
+
+def _current_scripts(
+    prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger
+) -> dict[str, DesiredUnit]:
+    """Return the stored documents of the scripts that are current without having run."""
+    found = {}
+    for name, resolution in resolutions.items():
+        is_current = resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped
+        recorded = ledger.snapshot.desired.get(name)
+        if recorded and is_current and prepared.units[name].is_script and name not in ledger.results:
+            found[name] = recorded
+    return found
+
+
+def step_warnings(
+    prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger
+) -> Iterator[Diagnostic]:
+    """Warn about current units whose `verify` or `teardown` step has new files that may not match the deployment."""
+    if prepared.step_files is None:
+        return
+    fetch_step_files(prepared, resolutions, ledger)
+    facts = RunFacts.preview(prepared.name, prepared.source)
+    for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
+        document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
+        is_kept = not changed_without_running(recorded, document)
+        if warning := prepared.step_files.warning(recorded, document, is_kept=is_kept):
+            yield warning
+
+
+def receipt_checkpoint(
+    facts: RunFacts,
+    unit: CheckedUnit,
+    document: DesiredUnit,
+    outcome: Succeeded,
+    started: Instant,
+    finished: Instant,
+    approval: Data | None = None,
+) -> Checkpoint:
+    """Return a successful execution's checkpoint. Sensitive outputs are never recorded."""
+    from nyl.units.admission import requested_variables
+
+    declared = unit.rendered.outputs
+    outputs = {
+        name: value for name, value in outcome.outputs.items() if name in declared and not declared[name].sensitive
+    }
+    receipt = Receipt(
+        execution_key=document.execution_key,
+        behavior_version=unit.driver.behavior_version,
+        run=facts.run,
+        read_desired=facts.read_desired,
+        started_at=started,
+        finished_at=finished,
+        nyl_version=nyl.__version__,
+        versions=outcome.versions,
+        provenance=document.provenance,
+        outputs=outputs,
+        artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
+        approval=approval,
+        dependency_runs=document.inputs.dependency_runs,
+        secret_variables=requested_variables(document.resolved_spec, facts.secret_variables()),
+        secret_ranges=facts.locate_secrets(outputs),
+        artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
+    )
+    subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
+    attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
+    return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)
+
+
+def condition_checkpoint(
+    facts: RunFacts,
+    document: DesiredUnit,
+    outcome: Failed | Uncertain,
+    recorded: ObservedUnit | None,
+    now: Instant,
+    work: Work = Work.EXECUTION,
+) -> Checkpoint:
+    """Return the checkpoint of failed or uncertain work, keeping the receipt, repair and teardown progress."""
+    failed = isinstance(outcome, Failed)
+    condition = Condition(
+        state=ConditionState.FAILED if failed else ConditionState.UNCERTAIN,
+        run=facts.run,
+        since=now,
+        reason=outcome.message if isinstance(outcome, Failed) else outcome.reason,
+        execution_key=document.execution_key,
+        category=str(outcome.category) if isinstance(outcome, Failed) else None,
+        retryable=isinstance(outcome, Failed) and outcome.retryable,
+        work=work,
+        unstarted=isinstance(outcome, Failed) and not outcome.started and work is Work.EXECUTION,
+    )
+    receipt = recorded.receipt if recorded else None
+    teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
+    claims = recorded.claims if recorded else {}
+    observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
+    return Checkpoint(observed, effects=not failed, work=work)
+
+
+def new_artifacts(results: Mapping[str, Checkpoint]) -> dict[str, Mapping[str, Data]]:
+    """Return this run's artifacts by unit, omitting units that have none."""
+    return {name: checkpoint.artifacts for name, checkpoint in results.items() if checkpoint.artifacts}
+
+
+def drift_repaired(ended: Mapping[str, Ended]) -> tuple[str, ...]:
+    """Return the sorted units that were executed to repair drift, excluding those forced by --reapply."""
+    return tuple(
+        sorted(
+            name
+            for name, result in ended.items()
+            if result.started.decision.drifted
+            and not result.started.decision.forced
+            and isinstance(result.outcome, Succeeded)
+        )
+    )
+
+
+def approval_of(facts: RunFacts, decision: Decision) -> Data | None:
+    """Return the approval record of an execution or teardown, if it has one."""
+    if decision.approval is None or facts.approver is None:
+        return None
+    return facts.approver.record(decision.approval.digest)
+
+
+def approvals_of(facts: RunFacts, decisions: Mapping[str, Decision]) -> dict[str, Data]:
+    """Return the approval records by unit."""
+    records = {name: approval_of(facts, decision) for name, decision in decisions.items()}
+    return {name: record for name, record in records.items() if record is not None}
+
+
+def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mapping[str, Data]) -> dict[str, object]:
+    """Return a commit summary's non-empty `driftRepaired`, `reapplied` and `approvals` entries.
+
+    `inherited` contains the approvals imported from dead runs, by unit.
+    """
+    repaired = list(drift_repaired(ended))
+    forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
+    own = approvals_of(facts, {name: result.started.decision for name, result in ended.items()})
+    approvals = dict(sorted({**inherited, **own}.items()))
+    details: dict[str, object] = {}
+    if repaired:
+        details["driftRepaired"] = repaired
+    if forced:
+        details["reapplied"] = {"units": forced, **facts.reapply}
+    if approvals:
+        details["approvals"] = approvals
+    return details
+
+
+def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
+    """Compare two documents, ignoring the commit or run from which their producers' receipts were read."""
+    same = (
+        replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
+        == document
+    )
+    return same and _receipts(recorded.provenance) == _receipts(document.provenance)
+
+
+def _receipts(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
+    return {pointer: replace(origin, observed_commit=None, run=None) for pointer, origin in provenance.items()}
+
+
+def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
+    """Return how a resolved unit's inputs differ from those of its receipt, or None if they do not or it is unknown."""
+    observed = ledger.observed_of(unit.name)
+    receipt = observed.receipt if observed else None
+    if receipt is None or receipt.execution_key == resolution.key:
+        return None
+    recorded = ledger.desired_of(unit.name)
+    succeeded = last_success(recorded, observed) if recorded else None
+    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)

@@ -1,0 +1,1 @@
+"""Read the dependencies of Terragrunt units from the project's commits."""

@@ -1,0 +1,1 @@
+"""Tear down, retain or release the units that the source commit no longer declares."""

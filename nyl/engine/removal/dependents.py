@@ -1,0 +1,367 @@
+"""Find the units that may use a leaving unit, in its own environment and in others.
+
+Consumers leave before their producers, and a consumer that remains stops the teardown. See "Order" and "Retained
+tombstones" in the Deletion and holds reference.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from functools import cached_property
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError, Problems
+from nyl.core.sentences import Sentence, command
+from nyl.engine.model.references import Dependent, cycle_of, dependents_of
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.recorded_names import RecordedNames
+from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.prepare.units import is_terraform, uses_terragrunt
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.attempts import last_success, may_exist, producers_of
+from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.git.repository import is_own_url
+from nyl.project.resources import Environment
+from nyl.project.units import DEPENDENCY_DIRECTORIES, DeletionPolicy, UnitAddress, qualified_directory
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.state.model.snapshot import StateSnapshot
+
+_SOURCE = "/source"
+
+Needs = Mapping[str, frozenset[str]]
+"""Unit -> the units of its environment that it depends on."""
+
+
+class LeavingGraph:
+    """Tracks which leaving units wait for which while their deletions complete."""
+
+    def __init__(self, needs: Needs, leaving: Set[str]) -> None:
+        self.leaving = set(leaving)
+        self.consumers = dependents_of(needs)
+        self._cyclic_needs = needs if cycle_of(needs) else {}
+        self._awaited: dict[str, set[str]] = {}
+        self._waiters: dict[str, set[str]] = {}
+
+    def wait(self, unit: str) -> frozenset[str]:
+        """Record and return the leaving units that `unit` waits for."""
+        consumers = waits_for(unit, self._cyclic_needs, self.consumers, self.leaving)
+        self._awaited[unit] = set(consumers)
+        for consumer in consumers:
+            self._waiters.setdefault(consumer, set()).add(unit)
+        return consumers
+
+    def complete(self, unit: str, *, removed: bool) -> list[str]:
+        """Record that a unit was removed or retained, and return the units that waited only for it."""
+        self.leaving.discard(unit)
+        if removed:
+            self.consumers[unit] = set()
+        waiters = sorted(self._waiters.pop(unit, ()))
+        for waiter in waiters:
+            self._awaited[waiter].discard(unit)
+        return [waiter for waiter in waiters if not self._awaited[waiter]]
+
+
+class ForeignDependents(Struct, dict=True):
+    """Reads each other environment of the project once, without its lease, when the first teardown starts."""
+
+    states: States
+    environment: str
+    environments: Mapping[str, Environment]
+    is_preview: bool = False
+    """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
+
+    def __call__(self, unit: str) -> tuple[Dependent, ...]:
+        """Return the unit's dependents in other environments.
+
+        An environment with unreadable state counts as a possible dependent; an uninitialized one does not. Neither does
+        a preview, because anyone's open pull request could otherwise stop a deployment.
+        """
+        found: list[Dependent] = []
+        for name, state in self._read.items():
+            if name == self.environment:
+                continue
+            if isinstance(state, NylError):
+                reason = state.diagnostic.message.rstrip(".")
+                found.append(Dependent(None, name, reason))
+            else:
+                found += [Dependent(user, name) for user in self._users(state[1], unit)]
+        return with_readers(found, self._declared_readers(unit))
+
+    def previews(self, unit: str) -> tuple[str, ...]:
+        """Return the previews that may use a unit."""
+        return tuple(preview.environment for preview in self._states[1] if self._users(preview, unit))
+
+    @property
+    def is_disposable(self) -> bool:
+        """Whether the environment is a preview, which no other environment can use."""
+        return self.environment in self.environments and self.environments[self.environment].is_preview
+
+    def remains(self, user: Dependent) -> bool:
+        """Return whether a dependent in another environment is still selected there, or is retained."""
+        if user.environment is None or user.unit is None:
+            return False
+        state = self._read.get(user.environment)
+        if not isinstance(state, tuple):
+            return False
+        document = state[1].desired.get(user.unit)
+        if document is not None and policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+            return True
+        selected = self.states.workspace.worktree.selected(self.environments[user.environment])
+        return any(each.name == user.unit for each in selected)
+
+    def producers(self, document: DesiredUnit, observed: ObservedUnit | None) -> tuple[str, ...]:
+        """Return a unit's producers in other environments, except those that are gone or declare Retain."""
+        found = []
+        commits = _deployed_commits(document, observed)
+        for used in producers_of(document, observed):
+            if used.environment is None or used.environment == self.environment:
+                continue
+            if isinstance(self._read.get(used.environment), NylError):
+                found.append(f"{used.environment}/{used.unit}")
+            for environment, names in self._names.items():
+                units = sorted(names.used_as(used, commits)) if environment != self.environment else ()
+                found += [f"{environment}/{unit}" for unit in units if _may_be_torn_down(names.state.desired.get(unit))]
+        return tuple(dict.fromkeys(found))
+
+    def _users(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
+        return _references_to(state, self.environment, unit, names=self._names.get(self.environment))
+
+    def _declared_readers(self, unit: str) -> Iterator[Dependent]:
+        """Yield the declared Terragrunt units of other environments that name the unit's directory."""
+        workspace, own = self.states.workspace, self._names.get(self.environment)
+        document = own.state.desired.get(unit) if own else None
+        commit = workspace.updated_merge or workspace.head
+        if document is None or commit is None or _directory_of(document) is None:
+            return
+        project = workspace.partial_project_at(commit)
+        others = [each for name, each in sorted(project.declared.items()) if name != self.environment]
+        others = [each for each in others if uses_terragrunt(project.render_adding(each, Problems()))]
+        if not others:
+            return
+        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+
+        edges = TerragruntEdges.at(workspace, project, commit)
+        directory = _resolved_directory(document, workspace, commit)
+        for other in others:
+            for reader in edges.readers(other, directory):
+                # The state tells whether a unit with an edge still exists, as for a written entry.
+                if UnitAddress(unit, self.environment) not in reader.derived:
+                    yield Dependent(reader.name, other.name, directory=directory)
+
+    @cached_property
+    def _names(self) -> Mapping[str, RecordedNames]:
+        readable = {name: state[1] for name, state in self._read.items() if not isinstance(state, NylError)}
+        return {name: RecordedNames(state, self.states.workspace) for name, state in readable.items()}
+
+    @property
+    def _read(self) -> Mapping[str, ReadState | NylError]:
+        return self._states[0]
+
+    @cached_property
+    def _states(self) -> tuple[Mapping[str, ReadState | NylError], Sequence[StateSnapshot]]:
+        """The declared environments and the previews, from one fetch."""
+        declared = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
+        has_templates = self.states.workspace.worktree.has_templates
+        if self.is_disposable or (len(declared) < 2 and not has_templates):
+            return {}, []
+        if not self.is_preview:
+            self.states.invalidate()
+        self.states.batch_all()
+        # Previews outlive their template, so they are also read whenever that takes no further fetch.
+        is_fetched = not self.is_preview and any(each.state.repository is None for each in declared)
+        previews = self.states.readable_previews() if has_templates or is_fetched else []
+        return self.states.read_all(declared), previews
+
+
+def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
+    """Return the recorded units that each unit may use, through references, `dependsOn` or their directories."""
+    needs = {}
+    for name, document in desired.items():
+        own = (None, document.unit.environment)
+        used = {each.unit for each in producers_of(document, observed.get(name)) if each.environment in own}
+        if directories := _used_directories(document, observed.get(name)):
+            used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
+        needs[name] = frozenset(need for need in used if need in desired and need != name)
+    return needs
+
+
+def declared_readers(workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit) -> list[Dependent]:
+    """Return the declared Terragrunt units that name the directory of a leaving unit of their own environment."""
+    named = {name: unit.rendered.spec.get(DEPENDENCY_DIRECTORIES, ()) for name, unit in prepared.units.items()}
+    if not any(named.values()):
+        return []
+    directory = _resolved_directory(document, workspace, prepared.source.commit)
+    return [Dependent(name, directory=directory) for name, directories in named.items() if directory in directories]
+
+
+def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tuple[Dependent, ...]:
+    """Combine recorded dependents with declared ones, which replace them."""
+    return tuple({str(each): each for each in (*users, *readers)}.values())
+
+
+def ledger_needs(ledger: Ledger) -> Needs:
+    """Return `recorded_needs` for a run's latest documents."""
+    recorded = ledger.recorded
+    return recorded_needs(recorded, {name: observed for name in recorded if (observed := ledger.observed_of(name))})
+
+
+def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str]) -> Needs:
+    """Return `ledger_needs`, in which the `declared` producers of a remaining unit replace its recorded ones."""
+    needs = dict(ledger_needs(ledger))
+    for name in (declared.keys() & needs.keys()) - leaving:
+        needs[name] = frozenset(need for need in declared[name] if need in needs)
+    return needs
+
+
+def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leaving: Set[str]) -> frozenset[str]:
+    """Return the leaving units that depend on `unit`, directly or through remaining units.
+
+    `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
+    wait for each other.
+    """
+    found, seen, pending = set[str](), {unit}, [unit]
+    while pending:
+        users = consumers.get(pending.pop(), frozenset[str]()) - seen
+        seen |= users
+        found |= users & leaving
+        pending += users - leaving
+    return frozenset(found - _reachable(unit, needs)) if found else frozenset()
+
+
+def teardown_order(needs: Needs) -> tuple[str, ...]:
+    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
+    consumers = dependents_of(needs)
+    remaining, order = set(needs), list[str]()
+    candidates = set(needs)
+    while remaining:
+        free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]
+        order += free
+        remaining.difference_update(free)
+        candidates = {need for name in free for need in needs[name]}
+        for name in free:
+            for need in needs[name]:
+                consumers[need].remove(name)
+    return tuple(order)
+
+
+def spared_units(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
+    """Return the direct and indirect producers in `protects`, each with the retained units that it is spared for."""
+    spared: dict[str, tuple[str, ...]] = {}
+    for unit, producers in sorted(protects.items()):
+        for name in set(producers).union(*(_reachable(producer, needs) for producer in producers)):
+            spared[name] = (*spared.get(name, ()), unit)
+    return spared
+
+
+def are_local(users: Iterable[Dependent]) -> bool:
+    """Return whether all dependents of a unit are in its own environment."""
+    return all(user.environment is None for user in users)
+
+
+def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
+    """Return the fix for a teardown that tombstones or other environments block."""
+    if reader := next((user for user in users if user.directory is not None), None):
+        edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
+        return f"restore the unit {unit}, or {edit}"
+    if are_local(users):
+        return Sentence(
+            f"if {users[0]} no longer needs {unit}, forget it first with ",
+            command("state forget", environment, unit=str(users[0])),
+        )
+    if any(user.unit is None for user in users):
+        return "restore access to the state that could not be read, then run this command again"
+    consumers = sorted({user.environment for user in users if user.environment})
+    return Sentence(
+        f"deploy its consumers without {environment}/{unit} first: remove any references to it, and let ",
+        command("reconcile", " -e ".join(consumers)),
+        " succeed (add --allow-teardown for removed units); then run this command again",
+    )
+
+
+def _may_be_torn_down(document: DesiredUnit | None) -> bool:
+    if document is None or document.unit.uid is None:
+        return False
+    return policy_of(document.resolved_spec) is not DeletionPolicy.RETAIN
+
+
+def _reachable(unit: str, needs: Needs) -> set[str]:
+    found: set[str] = set()
+    pending = [unit]
+    while pending:
+        for need in needs.get(pending.pop(), ()):
+            if need not in found:
+                found.add(need)
+                pending.append(need)
+    return found
+
+
+def _references_to(
+    state: StateSnapshot,
+    environment: str,
+    unit: str,
+    producer: StateSnapshot | None = None,
+    *,
+    names: RecordedNames | None = None,
+) -> tuple[str, ...]:
+    """Return the units of another environment's state that may use a unit of `environment`.
+
+    With `producer`, the state of `environment`, or its `names`, references recorded before a rename or move also count.
+    """
+    if names is None and producer is not None:
+        names = RecordedNames(producer)
+    recorded = names.state.desired.get(unit) if names else None
+    directory = _directory_of(recorded) if recorded else None
+    found = set()
+    for document, observed in _possible_units(state):
+        if directory in _used_directories(document, observed):
+            found.add(document.unit.name)
+        commits = _deployed_commits(document, observed)
+        for used in producers_of(document, observed):
+            if names is None:
+                is_used = (used.environment, used.unit) == (environment, unit)
+            else:
+                is_used = unit in names.used_as(used, commits)
+            if is_used:
+                found.add(document.unit.name)
+    return tuple(sorted(found))
+
+
+def _directory_of(document: DesiredUnit) -> str | None:
+    """Return the directory by which Terragrunt files would name a recorded unit."""
+    source = document.inputs.sources.get(_SOURCE)
+    if source is None or not is_terraform(document.unit):
+        return None
+    return qualified_directory(source.repository, source.path)
+
+
+def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str) -> str | None:
+    """Return `_directory_of` with its symlinks resolved in a commit, as they are in a `config_path`."""
+    directory = _directory_of(document)
+    if directory is None:
+        return None
+    source = document.inputs.sources[_SOURCE]
+    if source.repository is not None and not is_own_url(workspace.repository, source.repository):
+        return directory
+    return workspace.content(commit).source_tree(workspace.objects, workspace.cache).resolve(source.path).path
+
+
+def _used_directories(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    """Return the `DEPENDENCY_DIRECTORIES` of a unit's newest version and of its last success."""
+    versions = (document, last_success(document, observed) or document) if may_exist(document, observed) else ()
+    return {directory for each in versions for directory in each.spec.get(DEPENDENCY_DIRECTORIES, ())}
+
+
+def _deployed_commits(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    """Return the commits of a unit's newest version and of its last success."""
+    return {document.source_commit, (last_success(document, observed) or document).source_commit}
+
+
+def _possible_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, ObservedUnit | None]]:
+    """Yield the recorded units, and those that a live or killed run has started but not yet recorded."""
+    for name, document in state.desired.items():
+        yield document, state.observed.get(name)
+    for run in state.runs.values():
+        for name, document in run.desired.items():
+            checkpoint = run.checkpoints.get(name)
+            if document.deletion is None:
+                yield document, checkpoint.observed if checkpoint else state.observed.get(name)

@@ -1,0 +1,336 @@
+"""Track the units that leave the ownership set: their lifecycle and the results of their teardowns."""
+
+from collections.abc import Callable, Mapping, Set
+
+from msgspec import Struct, field
+
+from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Clauses, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.execution.work import Ended, RunFacts, condition_checkpoint
+from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
+from nyl.engine.rules.attempts import for_teardown
+from nyl.engine.rules.declarations import RecordedKinds, policy_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import (
+    RETURNS,
+    Kind,
+    LifecycleChange,
+    LifecycleTransition,
+    decide_lifecycle,
+    is_partly_removed,
+    is_tombstone,
+    with_successor,
+    without_teardown_condition,
+)
+from nyl.engine.rules.teardown import TeardownDecision, TeardownIntent, with_teardown_request
+from nyl.project.units import DeletionPolicy
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import (
+    Data,
+    DeletionReason,
+    DesiredUnit,
+    LifecycleState,
+    ObservedUnit,
+    TeardownWait,
+    UnitIdentity,
+    Work,
+)
+from nyl.units.driver import TeardownOrder
+from nyl.units.outcomes import Failed, FailureCategory, Removed, Uncertain, Waiting
+
+_LEAVING = (LifecycleState.ACTIVE, LifecycleState.DELETING)
+
+
+class Settlement(Struct, frozen=True):
+    """The lifecycle transitions applied to a ledger, and the previous documents."""
+
+    owned: Mapping[str, Kind]
+    """The ownership set with each unit's declared kind."""
+    moves: Mapping[str, LifecycleTransition] = {}
+    before: Mapping[str, DesiredUnit] = {}
+    updated: frozenset[str] = frozenset()
+    """The units whose deletion policy differs from the stored one."""
+
+    def having(self, change: LifecycleChange) -> tuple[str, ...]:
+        """Return the sorted names of the units with this change."""
+        return tuple(sorted(name for name, move in self.moves.items() if move.change is change))
+
+
+class TeardownRecord(Struct):
+    """A run's deletion results, for its report and transition."""
+
+    decisions: dict[str, TeardownDecision] = {}
+    effects: dict[str, LeavingEffect] = {}
+    documents: dict[str, DesiredUnit] = {}
+    """Each decided unit's last document, kept after its removal."""
+    retained: dict[str, object] = {}
+    released: dict[str, object] = {}
+    allowed: dict[str, tuple[str, ...]] = {}
+    """Unit -> the dependents that --allow-dependents overrode."""
+    incomplete: dict[str, str] = {}
+    confirmed: dict[str, str] = {}
+    """Unit -> how its teardown wait ended."""
+    errors: dict[str, NylError] = {}
+    overridable: set[str] = field(default_factory=set)
+    """Units with a dependent that remains in another environment. One that leaves should be torn down first instead."""
+    unused: set[str] = field(default_factory=set)
+    """Units that were dropped without a teardown because they never ran."""
+    observed: dict[str, ObservedUnit | None] = {}
+    """Likewise its observed document, which may have been imported from a dead run."""
+    previews: dict[str, tuple[str, ...]] = {}
+    """Unit whose teardown may start -> the previews that use it."""
+
+    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+        """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
+        return self.effects.get(document.unit.name) or kinds.leaving_effect(document)
+
+    def note_end(self, name: str, ended: Checkpoint) -> None:
+        """Record the details of a completed teardown."""
+        if ended.confirmed:
+            self.confirmed[name] = ended.confirmed
+        if ended.incomplete:
+            self.incomplete[name] = ended.incomplete
+
+
+def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool) -> Settlement:
+    """Apply each recorded unit's lifecycle transition. Without `deletes`, only returning units change."""
+    moves: dict[str, LifecycleTransition] = {}
+    before: dict[str, DesiredUnit] = {}
+    for name, document in ledger.recorded.items():
+        kind = owned.get(name)
+        stays = kind == (document.unit.api_version, document.unit.kind)
+        if not stays:
+            document = _with_newest_policy(ledger, document, kinds)
+            document = for_teardown(document, ledger.observed_of(name))
+        move = decide_lifecycle(document, kind, LeavingEffect.TEARDOWN if stays else kinds.leaving_effect(document))
+        similar = ledger.look_alikes.get(name)
+        move = with_successor(move, similar.address if similar and similar.shares_resources else None)
+        if move.change is LifecycleChange.KEPT or not (deletes or move.change in RETURNS):
+            continue
+        moves[name], before[name] = move, document
+        if move.document is None:
+            ledger.drop(name)
+        else:
+            ledger.desired[name] = move.document
+    stored = ledger.snapshot.desired
+    updated = frozenset(
+        name
+        for name, document in ledger.desired.items()
+        if document.deletion
+        and name in stored
+        and policy_of(document.resolved_spec) != policy_of(stored[name].resolved_spec)
+    )
+    return Settlement(owned, moves, before, updated)
+
+
+def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
+    """Return a unit's document with a teardown request. One whose twin remains is only marked as leaving."""
+    recorded = ledger.desired_of(name)
+    assert recorded is not None
+    document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
+    effect = kinds.leaving_effect(replace(document, deletion=None))
+    if twin := ledger.look_alikes.get(name):
+        return with_successor(decide_lifecycle(document, None, effect), twin.address).document or document
+    return with_teardown_request(document, intent, effect)
+
+
+def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
+    """Undo a settlement so that it can be repeated on a newer snapshot.
+
+    `kept` lists units that have progressed since, such as started teardowns.
+    """
+    for name in (settlement.moves.keys() | settlement.updated) - kept:
+        ledger.dropped.discard(name)
+        ledger.desired.pop(name, None)
+
+
+def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+    """Return whether an incarnation is being deleted, or would be if it were not held."""
+    if document.unit.uid is None or is_tombstone(document):
+        return False
+    if document.lifecycle is LifecycleState.HELD:
+        unit = document.unit
+        return document.deletion is not None or owned.get(unit.name) != (unit.api_version, unit.kind)
+    return document.lifecycle is LifecycleState.DELETING
+
+
+def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
+    """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
+    if document.deletion is None or document.deletion.reason is not DeletionReason.DECOMMISSION:
+        return False
+    was_kept = stored is not None and is_tombstone(stored) and not keeps_only_receipt(stored, kinds)
+    return was_kept or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+
+
+def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
+    """Return whether a tombstone exists only because its unit is forward-only or spared. It protects no producer."""
+    is_retained = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+    return is_tombstone(document) and not (is_retained or kinds.tears_down(document))
+
+
+def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+    """Return whether a new incarnation follows this one, as in a replacement or a kind change."""
+    reason = document.deletion.reason if document.deletion else None
+    return reason is DeletionReason.KIND_CHANGE or (
+        document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
+    )
+
+
+def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
+    """Return the desired documents after importing dead runs, but before applying `settlement`."""
+    takeover, found = ledger.takeover, dict(ledger.snapshot.desired)
+    # A spared unit that leaves now is stored as a tombstone.
+    for name in takeover.touched.union(settlement.having(LifecycleChange.LEFT)):
+        document = settlement.before.get(name) or ledger.desired_of(name)
+        if document is not None:
+            found[name] = document
+    removed = takeover.removed & ledger.dropped
+    return {name: doc for name, doc in found.items() if name not in removed}
+
+
+def find_leaving(
+    desired: Mapping[str, DesiredUnit],
+    owned: Set[str],
+    why: Callable[[str], LeavingReason],
+    effect: Callable[[DesiredUnit], LeavingEffect],
+) -> tuple[Leaving, ...]:
+    """Return the recorded units that leave the ownership set, sorted by name.
+
+    Tombstones, held units and units without an incarnation are excluded.
+    """
+    return tuple(
+        Leaving(name, why(name), effect(document))
+        for name, document in sorted(desired.items())
+        if name not in owned and document.lifecycle in _LEAVING and document.unit.uid is not None
+    )
+
+
+def leaving_warning(
+    environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit] | None = None
+) -> Diagnostic:
+    """Build the NYL-PLAN-UNITS-LEAVING warning. Restoring a unit does not cancel a teardown requested in `recorded`."""
+    documents = [recorded[entry.unit] for entry in leaving if recorded and entry.unit in recorded]
+    requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
+    fix = (
+        f"restore the {'other ' if requested else ''}units in source or in the unitSelector's labels if they should "
+        "stay; pass --fail-on-leaving to plan to make removals fail a pipeline"
+    )
+    if requested:
+        run = command("reconcile", environment)
+        finish = Sentence(
+            f"the teardown of {', '.join(requested)} was requested, so run ",
+            run,
+            " to finish it if it is still pending",
+        )
+        fix = finish if len(requested) == len(leaving) else Clauses(finish, fix)
+    names = ", ".join(f"{entry.unit} ({entry.why})" for entry in leaving)
+    return Diagnostic(
+        Code.PLAN_UNITS_LEAVING,
+        f"{len(leaving)} unit(s) leave the ownership set of {environment}: {names}",
+        fix,
+        Severity.WARNING,
+        environment=environment,
+    )
+
+
+def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
+    """Build a teardown's checkpoint. An unfinished teardown keeps its receipt and progress."""
+    document, outcome = ended.started.document, ended.outcome
+    receipt = recorded.receipt if recorded else None
+    before = recorded.teardown if recorded else None
+    match outcome:
+        case Removed():
+            known = ObservedUnit(document.unit, receipt)
+            incomplete = "; ".join(reason for reason in (*document.readiness, outcome.incomplete) if reason)
+            confirmed = outcome.confirmed or _confirmed_by(document)
+            return Checkpoint(known, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
+        case Waiting():
+            wait = _wait(facts, outcome, before, ended.ended_at)
+            return Checkpoint(ObservedUnit(document.unit, receipt, teardown=wait), work=Work.TEARDOWN)
+        case Failed() | Uncertain():
+            return condition_checkpoint(facts, document, outcome, recorded, ended.ended_at, Work.TEARDOWN)
+        case _:
+            raise AssertionError(f"unexpected teardown outcome: {outcome!r}")
+
+
+def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
+    """Keep a teardown's failed plan from looking like a failed apply, after which no policy would check it.
+
+    This applies without a policy too, because one may be added before the next run.
+    """
+    outcome = ended.outcome
+    if not isinstance(outcome, Failed) or outcome.started or outcome.category is not FailureCategory.EXECUTION:
+        return ended
+    if not is_partly_removed(document, observed) and ended.started.unit.supports_policies:
+        return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
+    return ended
+
+
+def order_of(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
+    """Return the options and the recorded progress that a driver's teardown receives."""
+    wait = observed.teardown if observed else None
+    progress = wait.progress if wait else None
+    return TeardownOrder(progress, confirm_removed=bool(_confirmed_by(document)), allow_incomplete=allow_incomplete)
+
+
+def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
+    """Suggest --source if a teardown's recorded commit is missing."""
+    diagnostic = error.diagnostic
+    if diagnostic.code is not Code.SOURCE_MISSING:
+        return error
+    fix = Sentence(
+        "run ",
+        command("teardown", unit.environment, unit=unit.name, source="<revision>"),
+        " to tear the unit down with another revision's files, or make the commit available again",
+    )
+    return NylError(diagnostic.code, diagnostic.message, fix, environment=unit.environment, unit=unit.name)
+
+
+def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
+    """Build the checkpoint of a teardown that failed before its destructive step.
+
+    It adds no condition, which would make a restored unit run again and would hide that of its last execution.
+    """
+    observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
+    return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
+
+
+def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) -> dict[str, Data | str | list[str]]:
+    """Describe retained or released resources for the transition summary."""
+    unit = document.unit
+    receipt = observed.receipt if observed else None
+    details: dict[str, Data | str | list[str]] = {"kind": unit.kind, "uid": unit.uid or ""}
+    if receipt is not None:
+        details["run"] = receipt.run
+    if receipt is not None and receipt.outputs:
+        details["outputs"] = receipt.outputs
+    if receipt is not None and receipt.artifacts:
+        details["artifacts"] = sorted(receipt.artifacts)
+    return details
+
+
+def _with_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
+    """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
+    name, uid = document.unit.name, document.unit.uid
+    if uid is not None and name in ledger.desired:
+        kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
+    updated = kinds.with_policy(document)
+    if updated != document and not ledger.is_held(name):
+        ledger.desired[name] = updated
+        return updated
+    return document
+
+
+def _confirmed_by(document: DesiredUnit) -> str:
+    request = document.deletion.requested if document.deletion else None
+    return f"confirmed by {request.by}" if request is not None and request.confirm_removed else ""
+
+
+def _wait(facts: RunFacts, outcome: Waiting, before: TeardownWait | None, now: Instant) -> TeardownWait:
+    """Reuse the previous record if there was no progress, so that the run writes no state."""
+    if before is not None and (before.reason, before.progress) == (outcome.reason, outcome.progress):
+        return before
+    return TeardownWait(facts.run, before.since if before else now, outcome.reason, outcome.progress)

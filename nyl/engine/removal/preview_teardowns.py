@@ -1,0 +1,206 @@
+"""Tear down a preview's units. `rules.previews` selects the teardowns of a Command."""
+
+from collections.abc import Mapping, Sequence
+from functools import cached_property, partial
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.structs import replace
+from nyl.engine.execution.executor import UnitExecutor
+from nyl.engine.prepare.content import rooted
+from nyl.engine.prepare.previews import hidden_states
+from nyl.engine.prepare.recorded_units import RecordedUnit
+from nyl.engine.prepare.states import ReadState
+from nyl.engine.rules.attempts import attempts_of, for_teardown, may_exist, teardown_inputs
+from nyl.engine.rules.claims import Claimant, unreadable_error
+from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.previews import (
+    Deployed,
+    Teardown,
+    Version,
+    lacks_own_name,
+    may_be_foreign,
+    may_have_owner,
+    owner_of,
+    versions_to_tear_down,
+)
+from nyl.project.units import SCRIPT_KIND
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.units.commands.named_files import NamedFiles
+from nyl.units.driver import ReceiptFacts, TeardownOrder
+from nyl.units.outcomes import Failed, Removed, TeardownOutcome
+
+_SETTLE = (
+    "if the preview has resources of its own, delete them manually; to settle who owns a resource, name it with "
+    "`{{ environment.metadata.name }}` and list it in `spec.claims`"
+)
+
+
+class _Loaded(Struct, frozen=True):
+    recorded: RecordedUnit
+    must_succeed: bool
+
+
+class PreviewTeardowns(Struct, dict=True):
+    """Loads and runs the teardowns of one run."""
+
+    executor: UnitExecutor
+    corrected: Mapping[str, DesiredUnit] = {}
+    """The documents that replace the recorded ones. They are not stored, because they may be wrong too."""
+    _observed: dict[str, ObservedUnit | None] = {}
+    _teardowns: dict[str, list[_Loaded]] = {}
+    _leftovers: dict[str, list[str]] = {}
+
+    def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+        """Return whether a Command must be released, because a declared environment has the same resources."""
+        self._observed[document.unit.name] = observed
+        if document.unit.kind != SCRIPT_KIND:
+            return False
+        versions = (document, *attempts_of(document, observed).versions)
+        try:
+            reasons = [self._reason_to_skip(version, document) for version in versions]
+        except NylError:
+            return False  # `read` reports the missing commit
+        if all(reasons):
+            self._warn(document, f"was released without a teardown, because {reasons[0]}")
+        return all(reasons)
+
+    def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
+        """Load the files of all teardowns of these units, after `is_shared` has checked them."""
+        found: dict[str, RecordedUnit | NylError] = {}
+        for document in documents:
+            name = document.unit.name
+            try:
+                found[name] = self._load(self.corrected.get(name, document), document)
+                if document.unit.kind == SCRIPT_KIND:
+                    self._teardowns[name] = [
+                        _Loaded(self._load(each.document, document), each.must_succeed)
+                        for each in self._versions(document)
+                    ]
+            except NylError as error:
+                found[name] = error
+        return found
+
+    def tear_down(
+        self,
+        unit: RecordedUnit,
+        document: DesiredUnit,
+        receipt: ReceiptFacts,
+        order: TeardownOrder,
+        allowed: Permission,
+    ) -> TeardownOutcome:
+        """Run a unit's teardowns, even after one fails."""
+        name = document.unit.name
+        if document.unit.kind != SCRIPT_KIND:
+            return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
+        teardowns = self._teardowns[name]
+        leftovers = self._leftovers.get(name, [])
+        failures = list[Failed]()
+        for teardown in teardowns:
+            version = teardown.recorded.document
+            outcome = self.executor.tear_down(teardown.recorded, version, receipt, order, allowed)
+            if (len(teardowns) == 1 and not leftovers) or not isinstance(outcome, Failed | Removed):
+                return outcome
+            if isinstance(outcome, Removed):
+                continue
+            problem = f"the teardown of commit {version.source_commit[:12]} failed"
+            if teardown.must_succeed:
+                message = f"{problem}, so its resources may remain: {outcome.message}"
+                failures.append(replace(outcome, message=message, started=True))
+            else:
+                leftovers.append(f"{problem}: {outcome.message}")
+        if failures:
+            return replace(failures[0], message="; ".join(failure.message for failure in failures))
+        return Removed(incomplete="; ".join(leftovers))
+
+    def _versions(self, document: DesiredUnit) -> list[Version]:
+        name = document.unit.name
+        unit = Deployed(document, self._observed[name])
+        if name in self.corrected:
+            self._note_skipped_execution(unit, self.corrected[name])
+            return [Version(self.corrected[name])]
+        self._check_readable(document)
+        versions = []
+        for version in versions_to_tear_down(unit, partial(self._has_other_files, document)):
+            commit = version.document.source_commit[:12]
+            if reason := self._reason_to_skip(version.document, document):
+                self._warn(document, f"skips the teardown of commit {commit}, because {reason}")
+            else:
+                versions.append(version)
+        return versions
+
+    def _note_skipped_execution(self, unit: Deployed, corrected: DesiredUnit) -> None:
+        covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
+        self._leftovers[corrected.unit.name] = [
+            f"--source replaced the teardown of the failed commit {execution.source_commit[:12]}"
+            for execution in attempts_of(unit.document, unit.observed).versions
+            if teardown_inputs(execution.spec) not in covered
+        ]
+
+    def _reason_to_skip(self, version: DesiredUnit, document: DesiredUnit) -> str | None:
+        """Return why the teardown of one of a Command's versions may delete another environment's resources."""
+        teardown = self._teardown_of(version, document)
+        owner = owner_of(teardown, self._declared_commands) if may_have_owner(teardown) else None
+        if owner is not None:
+            return f"{owner} has the same teardown"
+        return "it does not mention the preview's name" if may_be_foreign(teardown, document) else None
+
+    def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:
+        unit = Deployed(replace(version, unit=document.unit), self._observed[document.unit.name])
+        files = self._named_files(version)
+        return Teardown(unit, files.command_lines, files.step_lines)
+
+    def _has_other_files(self, document: DesiredUnit, execution: DesiredUnit) -> bool:
+        if execution.source_commit == document.source_commit:
+            return False
+        files = self._named_files(execution)
+        recorded, _ = self.executor.recorded.project_directory(document)
+        return files.has_step_files and bool(files.changes_since(recorded).changed)
+
+    def _named_files(self, version: DesiredUnit) -> NamedFiles:
+        spec = {field: value for field, value in version.resolved_spec.items() if field != "verify"}
+        tree, project = self.executor.recorded.project_directory(version)
+        declared = [rooted(project, file.path) for file in version.inputs.files if not file.unused]
+        return NamedFiles(spec, tree, project, declared)
+
+    def _load(self, version: DesiredUnit, document: DesiredUnit) -> RecordedUnit:
+        """Load a version with the unit's current identity and deletion. Raises NylError."""
+        version = replace(version, unit=document.unit, lifecycle=document.lifecycle, deletion=document.deletion)
+        found = self.executor.recorded.read([version])[document.unit.name]
+        if isinstance(found, NylError):
+            raise found
+        return found
+
+    def _check_readable(self, document: DesiredUnit) -> None:
+        """Raise an unreadable state's error, unless the preview's name shows that the resources are its own."""
+        if not lacks_own_name(self._teardown_of(document, document)):
+            return
+        for name, state in self._declared_states.items():
+            if isinstance(state, NylError):
+                claimant = Claimant(document.unit.environment, document.unit.name, document.unit.kind, {})
+                raise unreadable_error(claimant, name, state)
+
+    @cached_property
+    def _declared_states(self) -> Mapping[str, ReadState | NylError]:
+        states = self.executor.invocation.states
+        declared = states.workspace.worktree.declared.values()
+        return hidden_states(states) | states.read_all(declared)
+
+    @cached_property
+    def _declared_commands(self) -> list[Deployed]:
+        snapshots = (state[1] for state in self._declared_states.values() if not isinstance(state, NylError))
+        return [
+            Deployed(for_teardown(document, snapshot.observed.get(name)), snapshot.observed.get(name))
+            for snapshot in snapshots
+            for name, document in snapshot.desired.items()
+            if document.unit.kind == SCRIPT_KIND and may_exist(document, snapshot.observed.get(name))
+        ]
+
+    def _warn(self, document: DesiredUnit, problem: str) -> None:
+        unit = document.unit
+        message = f"Unit {unit.name} of {unit.environment} {problem}."
+        warning = Diagnostic(Code.PREVIEW_SHARED, message, _SETTLE, Severity.WARNING, unit.environment, unit.name)
+        if warning not in self.executor.warnings:
+            self.executor.warnings.append(warning)

@@ -1,0 +1,417 @@
+"""Report deleted and retained units for reconcile, plan and status."""
+
+import shlex
+from collections.abc import Iterator, Mapping, Set
+from functools import cached_property
+
+from msgspec import Struct, field
+
+from nyl.core.exits import Exit
+from nyl.core.masking import combined_masker
+from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
+from nyl.core.structs import replace
+from nyl.engine.execution.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
+from nyl.engine.execution.work import RunOutcome
+from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.removal.dependents import are_local
+from nyl.engine.removal.leaving import Settlement, TeardownRecord, remaining_resources
+from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.decision import is_uncertain
+from nyl.engine.rules.declarations import RecordedKinds, spared_since
+from nyl.engine.rules.holds import HeldDeclaration, effective_policy, held_detail, repair_of, with_pending
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import LifecycleChange, is_in_progress, is_permitted, is_tombstone
+from nyl.engine.rules.teardown import (
+    READY_OR_UNAPPROVED,
+    TeardownDecision,
+    TeardownStatus,
+    how_to_keep,
+    queued_deletions,
+    teardown_trigger,
+)
+from nyl.project.templating.units import approval_policy
+from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
+from nyl.units.outcomes import Failed, Removed
+
+_STUCK = {
+    TeardownStatus.FAILED: (Result.FAILED, UnitState.FAILED),
+    TeardownStatus.UNCERTAIN: (Result.UNCERTAIN, UnitState.UNCERTAIN),
+    TeardownStatus.HELD: (Result.HELD, UnitState.HELD),
+    TeardownStatus.RETAIN: (Result.RETAINED, UnitState.RETAINED),
+    TeardownStatus.HAS_PRODUCERS: (Result.RETAINED, UnitState.RETAINED),
+    TeardownStatus.RELEASE: (Result.RELEASED, UnitState.PENDING_TEARDOWN),
+}
+HELD_DETAIL = "its deletion waits until the hold is lifted"
+_NEVER_RAN = "it never ran, so only its state files are deleted"
+_ACTIONS = {
+    LeavingEffect.TEARDOWN: Action.TEARDOWN,
+    LeavingEffect.RETAIN: Action.RETAIN,
+    LeavingEffect.RELEASE: Action.RELEASE,
+}
+_BLOCKED_ACTIONS = {
+    TeardownStatus.FAILED: Action.BLOCKED,
+    TeardownStatus.UNCERTAIN: Action.BLOCKED,
+    TeardownStatus.HELD: Action.HELD,
+    TeardownStatus.HAS_PRODUCERS: Action.RETAIN,
+}
+
+
+class Deletions(Struct, frozen=True, dict=True):
+    """The units outside the ownership set at the end of a run."""
+
+    ledger: Ledger
+    settlement: Settlement = field(default_factory=lambda: Settlement({}))
+    record: TeardownRecord = field(default_factory=TeardownRecord)
+    outcome: RunOutcome = field(default_factory=RunOutcome)
+    before: Mapping[str, ObservedUnit] = {}
+    """The observed documents before the run."""
+    source_commit: str = ""
+    """The commit that defines the ownership set."""
+
+    @property
+    def released(self) -> dict[str, object]:
+        """Released units and their remaining resources."""
+        tombstones = {
+            name: remaining_resources(self.settlement.before[name], self.before.get(name))
+            for name in self.settlement.having(LifecycleChange.RELEASED)
+        }
+        return dict(sorted({**tombstones, **self.record.released}.items()))
+
+    @cached_property
+    def spared(self) -> dict[str, object]:
+        """The units that this run spares, and their remaining resources."""
+        stored = self.ledger.snapshot.desired
+        return {
+            name: remaining_resources(document, self.observed_of(name))
+            for name, document in self.ledger.desired.items()
+            if spared_since(document) and not (name in stored and is_tombstone(stored[name]))
+        }
+
+    def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
+        """Return the effect of leaving on a unit that may have been spared."""
+        if document.unit.name in self.spared:
+            return LeavingEffect.RETAIN
+        return self.record.effect_of(kinds, document)
+
+    @property
+    def incomplete(self) -> dict[str, str]:
+        """Resources that teardowns may have left behind, including teardowns by dead runs."""
+        return dict(sorted({**self.ledger.takeover.incomplete, **self.record.incomplete}.items()))
+
+    @property
+    def details(self) -> dict[str, object]:
+        """Additional fields of the transition summary."""
+        fields: dict[str, object] = {
+            "released": self.released,
+            "retained": dict(sorted((self.spared | self.record.retained).items())),
+            "allowDependents": {name: list(users) for name, users in sorted(self.record.allowed.items())},
+            "incomplete": self.incomplete,
+            "confirmedRemoval": dict(sorted({**self.ledger.takeover.confirmed, **self.record.confirmed}.items())),
+        }
+        return {name: value for name, value in fields.items() if value}
+
+    @cached_property
+    def failed_before_start(self) -> dict[str, Failed]:
+        """This run's teardowns that failed before their destructive step, and are therefore still pending."""
+        return {
+            name: ended.outcome
+            for name, ended in self.outcome.ended.items()
+            if isinstance(ended.outcome, Failed)
+            and name in self.record.documents
+            and not is_in_progress(self._document(name))
+        }
+
+    def overrides_declaration(self, name: str) -> bool:
+        """Return whether a started or requested teardown will continue although the unit is declared."""
+        document = self.ledger.desired_of(name)
+        if document is None or document.lifecycle is not LifecycleState.DELETING or not is_permitted(document):
+            return False
+        return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
+
+    def results(self, unstarted: str) -> dict[str, UnitReport]:
+        """Return each unit's result. `unstarted` explains why ready teardowns did not start."""
+        reports = {name: self._result(name, unstarted) for name in self.decided()}
+        for name in self.let_go():
+            detail = "it had no incarnation"
+            reports[name] = UnitReport(name, self.kind_of(name), Result.REMOVED, detail=detail)
+        for name in self.settlement.having(LifecycleChange.RELEASED):
+            if name not in self.settlement.owned:
+                reports[name] = UnitReport(name, self.kind_of(name), Result.RELEASED)
+        for name, document in self.kept():
+            held = document.lifecycle is LifecycleState.HELD
+            reports[name] = self.recorded_report(name, Result.HELD if held else Result.RETAINED)
+        for name in sorted(self.ledger.takeover.removed & self.ledger.dropped):
+            reports.setdefault(name, UnitReport(name, self.kind_of(name), Result.REMOVED))
+        return reports
+
+    def states(self, running: Mapping[str, str], leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
+        """Return each unit's status. `running` maps units that are being torn down to their run ID.
+
+        `leaving` explains units that have left the ownership set since the last run.
+        """
+        reports = {name: self._state(name, running, leaving.get(name)) for name in self.decided()}
+        for name, document in self.kept():
+            held = document.lifecycle is LifecycleState.HELD
+            report = self.recorded_report(name, UnitState.HELD if held else UnitState.RETAINED)
+            reports[name] = replace(report, receipt=_receipt(self.observed_of(name)))
+        return reports
+
+    def inherited(self, owned: Set[str]) -> dict[str, UnitReport]:
+        """Return imported results for units outside the ownership set, for a run that skips deletions."""
+        names = sorted(self.ledger.takeover.touched - owned)
+        return {name: self._imported(name) for name in names}
+
+    def decided(self) -> Iterator[str]:
+        """Yield units with a teardown decision, except held ones that are reported with the ownership set."""
+        for name, decision in self.record.decisions.items():
+            if decision.status is not TeardownStatus.HELD or name not in self.settlement.owned:
+                yield name
+
+    def kept(self) -> Iterator[tuple[str, DesiredUnit]]:
+        """Yield tombstones, and held units without an incarnation, outside the ownership set."""
+        for name, document in sorted(self.ledger.recorded.items()):
+            held = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
+            known = name in self.record.decisions or name in self.settlement.owned
+            if (held or is_tombstone(document)) and not known:
+                yield name, document
+
+    def let_go(self) -> tuple[str, ...]:
+        """Return the units that were dropped because they left without an incarnation."""
+        return tuple(
+            name for name in self.settlement.having(LifecycleChange.DROPPED) if name not in self.settlement.owned
+        )
+
+    def _result(self, name: str, unstarted: str) -> UnitReport:
+        ended, decision, document = self.outcome.ended.get(name), self._decision(name), self._document(name)
+        if ended is not None:
+            recovers = decision.status is not TeardownStatus.UNCERTAIN
+            report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
+            if isinstance(ended.outcome, Removed):
+                report = replace(report, detail=ended.error or ended.outcome.incomplete)
+            if report.stop is not None and name in self.failed_before_start:
+                report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=Grant()))
+            return report
+        if name in self.record.unused:
+            return UnitReport(name, document.unit.kind, Result.REMOVED, detail=_NEVER_RAN)
+        verdict = _STUCK[decision.status][0] if decision.status in _STUCK else _pending(document)
+        ready = decision.status is TeardownStatus.READY
+        detail = unstarted if ready else self.detail_of(name)
+        condition = self._condition(name) if verdict is Result.FAILED else (None, None)
+        report = replace(
+            self.recorded_report(name, verdict, detail),
+            category=condition[0],
+            retryable=condition[1],
+            exit=self._exit(name, decision),
+        )
+        if ready and unstarted:
+            report = replace(report, stop=Stop(Cause.RUN_STOPPED, unstarted, Grant()))
+        return with_stopped_plan(report, self.ledger)
+
+    def _exit(self, name: str, decision: TeardownDecision) -> Exit | None:
+        """Give an uncertain teardown precedence over a missing approval."""
+        waits = decision.status is TeardownStatus.UNAPPROVED
+        return Exit.UNCERTAIN if waits and is_uncertain(self.observed_of(name)) else None
+
+    def _imported(self, name: str) -> UnitReport:
+        observed, document = self.observed_of(name), self.ledger.desired_of(name)
+        otherwise, imported = _pending(document) if document else Result.REMOVED, name in self.ledger.takeover.imported
+        report = imported_report(name, self.kind_of(name), observed, otherwise, imported=imported)
+        if document is None and report.verdict is not Result.IMPORTED:
+            report = replace(report, verdict=Result.REMOVED)  # the condition is from before the removal
+        return replace(report, run=self.run_of(name))
+
+    def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
+        decision, document = self._decision(name), self._document(name)
+        if name in self.settlement.moves and name not in running:
+            return self._newly_leaving(name, leaving)
+        started = is_in_progress(document)
+        verdict = UnitState.TEARING_DOWN if started else UnitState.PENDING_TEARDOWN
+        observed = self.observed_of(name)
+        uncertain = is_uncertain(observed) and decision.status is not TeardownStatus.HELD
+        if decision.status in _STUCK:
+            verdict = _STUCK[decision.status][1]
+        if uncertain:
+            verdict = UnitState.UNCERTAIN
+        if name in running:
+            verdict = UnitState.RUNNING
+        waiting = observed.teardown.reason if observed and observed.teardown else ""
+        condition = observed.condition.reason if observed and observed.condition else ""
+        detail = condition if uncertain else self.detail_of(name) or condition or waiting
+        report = self.recorded_report(name, verdict, detail)
+        return replace(report, receipt=_receipt(observed), run=running.get(name) or report.run)
+
+    def _newly_leaving(self, name: str, leaving: Leaving | None) -> UnitReport:
+        """Report a unit that has left since the last run."""
+        torn_down = self.record.effects[name] is LeavingEffect.TEARDOWN
+        effect = "it would be torn down" if torn_down else "its resources would be kept"
+        why = leaving.why.phrase if leaving else "changed its kind"
+        observed = self.observed_of(name)
+        condition = observed.condition if observed else None
+        verdict = UnitState.PENDING_TEARDOWN
+        detail: str = Clauses(why, effect)
+        if condition is not None and is_uncertain(observed):
+            verdict, detail = UnitState.UNCERTAIN, condition.reason
+        return replace(self.recorded_report(name, verdict, detail), receipt=_receipt(observed))
+
+    def recorded_report(self, name: str, verdict: Result | Action | UnitState, detail: str = "") -> UnitReport:
+        """Report a unit with its recorded kind and its most recent run."""
+        document = self.record.documents.get(name)
+        kind = document.unit.kind if document else self.kind_of(name)
+        tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN
+        command = _teardown_command(document) if document and tears_down and name not in self.record.unused else ""
+        run, stop = self.run_of(name), self._stop(name, verdict)
+        report = UnitReport(name, kind, verdict, detail=detail, run=run, teardown_command=command, stop=stop)
+        return replace(report, teardown_commit=document.source_commit) if document and command else report
+
+    def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
+        decision, observed = self.record.decisions.get(name), self.observed_of(name)
+        if verdict is UnitState.RUNNING:
+            return None
+        hold = Stop(Cause.HELD, hold_reason=self.ledger.hold_reason(name))
+        if decision is None:
+            return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
+        if decision.status is TeardownStatus.HELD:
+            return hold
+        if decision.stop is not None or observed is None or isinstance(verdict, Action):
+            return decision.stop
+        if observed.condition is not None and verdict is UnitState.UNCERTAIN:
+            return condition_stop(observed.condition, recovers=True)
+        return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason) if observed.teardown else None
+
+    def detail_of(self, name: str) -> str:
+        """Return the reason for a unit's teardown decision."""
+        if self._decision(name).status is TeardownStatus.HELD:
+            return held_detail(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
+        return self._decision(name).reason
+
+    def _held_document(self, name: str) -> DesiredUnit | None:
+        """Return a held unit's document, with a pending deletion if its declaration was removed."""
+        document, kind = self.ledger.desired_of(name), self.settlement.owned.get(name)
+        if document is None or kind == (document.unit.api_version, document.unit.kind):
+            return document
+        return with_pending(document, HeldDeclaration(self.source_commit, kind, None))
+
+    def _decision(self, name: str) -> TeardownDecision:
+        return self.record.decisions[name]
+
+    def _document(self, name: str) -> DesiredUnit:
+        return self.record.documents[name]
+
+    def kind_of(self, name: str) -> str:
+        """Return the kind of the recorded incarnation."""
+        ledger = self.ledger
+        known = ledger.desired_of(name) or self.settlement.before.get(name) or ledger.snapshot.desired.get(name)
+        return known.unit.kind if known else ""
+
+    def observed_of(self, name: str) -> ObservedUnit | None:
+        """Return a unit's observed document, or its last one if the run removed it."""
+        return self.ledger.observed_of(name) or self.record.observed.get(name) or self.before.get(name)
+
+    def _condition(self, name: str) -> tuple[str | None, bool | None]:
+        observed = self.observed_of(name)
+        condition = observed.condition if observed else None
+        return (condition.category, condition.retryable) if condition else (None, None)
+
+    def run_of(self, name: str) -> str | None:
+        """Return the ID of the unit's most recent run."""
+        observed = self.observed_of(name)
+        if observed is None:
+            return None
+        if observed.condition is not None:
+            return observed.condition.run
+        if observed.teardown is not None:
+            return observed.teardown.run
+        return observed.receipt.run if observed.receipt else None
+
+
+def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
+    """Return the actions of a reconcile with --allow-teardown, in teardown order."""
+    rows = {name: _deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    for name in queued_deletions(deletions.record.decisions) & rows.keys():
+        if rows[name].cause is Cause.LEAVING_CONSUMER:  # the same run deletes the consumer first
+            rows[name] = replace(rows[name], stop=None)
+    return rows
+
+
+def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
+    """Return the actions for tombstones and units without an incarnation."""
+    reports = {}
+    for name in deletions.let_go():
+        detail = "it has no incarnation, so only its state file is deleted"
+        reports[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
+    for name, document in deletions.kept():
+        held = document.lifecycle is LifecycleState.HELD
+        action, reason = (Action.HELD, "") if held else (Action.NONE, "retained")
+        if name in deletions.spared:
+            action, reason = Action.RETAIN, "the source commit lacks it"
+        reports[name] = replace(deletions.recorded_report(name, action), reason=reason)
+    return reports
+
+
+def _teardown_command(document: DesiredUnit) -> str:
+    """Return a Command's recorded teardown step as the user wrote it, or ''."""
+    step = document.resolved_spec.get("teardown", "") if document.unit.kind == "Command" else ""
+    step = step.get("command", "") if isinstance(step, Mapping) else step
+    return combined_masker().mask(step.strip() if isinstance(step, str) else shlex.join(map(str, step)))
+
+
+def _receipt(observed: ObservedUnit | None) -> str:
+    return "none" if observed is None or observed.receipt is None else "current"
+
+
+def _pending(document: DesiredUnit) -> Result:
+    return Result.TEARING_DOWN if is_in_progress(document) else Result.PENDING_TEARDOWN
+
+
+def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+    record = deletions.record
+    decision, document, effect = record.decisions[name], record.documents[name], record.effects[name]
+    verdict = _BLOCKED_ACTIONS.get(decision.status, _ACTIONS[effect])
+    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
+    if verdict is Action.BLOCKED:
+        detail = f"{decision.status.value}, waits for an operator: {detail}"
+    if name in record.unused:
+        detail = _NEVER_RAN
+    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
+        detail = Clauses(detail, how_to_keep(document))
+    report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
+    # A plan looks past --allow-teardown, but its cause is that of a reconcile without the option.
+    grant = decision.grant
+    if grant is not None and grant.teardown and report.cause is not Cause.TEARDOWN_WAIT:
+        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
+    return report
+
+
+def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
+    """Describe the options that a teardown needs in order to start."""
+    used = decision.status is TeardownStatus.HAS_DEPENDENTS
+    if not used and decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY):
+        return ""
+    if decision.cause is Cause.NEWER_COMMIT:
+        return ""
+    policy = effective_policy(approval_policy(document.resolved_spec), observed)
+    resumes = is_in_progress(document) and repair_of(observed) is None
+    overrides = used and are_local(decision.dependents)
+    allow = [] if is_permitted(document) else ["--allow-teardown"]
+    approve = [approve_option(document.unit.name, policy)] if policy and not resumes else []
+    overriding = ["--allow-dependents"] if overrides else []
+    if document.readiness and not is_in_progress(document):
+        overriding.append("--allow-incomplete")
+    why = f", because it is {decision.reason}" if overrides else ""
+    if document.readiness:
+        why += f", because {'; '.join(document.readiness)}"
+    if used and not overrides:
+        why += f"; starts once it is no longer {decision.reason}"
+    options = " and ".join([*allow, *overriding, *approve])
+    in_workflow = " and ".join(["an approval", *overriding] if allow or approve else overriding)
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), why) if options else ""
+
+
+def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:
+    if leaving is not None:
+        return Clauses(leaving.why.phrase)
+    if document.deletion is None:
+        return ""
+    reason = document.deletion.reason
+    return Clauses(replace(teardown_trigger(reason), text=f"deleted ({reason})"))

@@ -1,0 +1,488 @@
+"""Warnings about pending, blocked and incomplete deletions."""
+
+from collections.abc import Iterable, Iterator, Sequence, Set
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses, CommandLine, Phrase, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.references import Dependent, dependents_of
+from nyl.engine.model.results import ALLOW_TEARDOWN, LEFT_OWNERSHIP_SET, Leaving, LeavingEffect
+from nyl.engine.model.stops import Cause, Grant, Stop
+from nyl.engine.removal.dependents import are_local, dependents_fix, ledger_needs
+from nyl.engine.removal.leaving import may_be_recreated
+from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.twins import is_guess, moved_warning, with_claims_hint
+from nyl.engine.rules.ancestry import tip_warning
+from nyl.engine.rules.attempts import attempts_of, is_unproven, why_unproven
+from nyl.engine.rules.claims import recorded_owner
+from nyl.engine.rules.conditions import preview_retry
+from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted, is_tombstone
+from nyl.engine.rules.next_steps import allowing_command, is_preview_step, teardown_step
+from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus, how_to_keep, owned_kinds
+from nyl.project.units import SCRIPT_KIND, DeletionPolicy
+from nyl.state.model.documents import DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, ObservedUnit
+from nyl.units.outcomes import Failed, FailureCategory
+
+_IT = Phrase("it", for_several="them")
+_WAITS = {
+    TeardownStatus.UNPERMITTED: Code.TEARDOWN_PENDING,
+    TeardownStatus.UNREQUESTED: Code.TEARDOWN_PENDING,
+    TeardownStatus.UNAPPROVED: Code.TEARDOWN_PENDING,
+    TeardownStatus.BEHIND: Code.TEARDOWN_PENDING,
+    TeardownStatus.WAITING: Code.TEARDOWN_WAITING,
+    TeardownStatus.HAS_DEPENDENTS: Code.TEARDOWN_HAS_DEPENDENTS,
+    TeardownStatus.UNREADY: Code.TEARDOWN_INCOMPLETE,
+}
+
+
+def deletion_warnings(
+    environment: str, deletions: Deletions, request: CommandLine | None = None
+) -> tuple[Diagnostic, ...]:
+    """Return a run's warnings about pending deletions, in teardown order, and about remaining resources."""
+    return (*waiting_warnings(environment, deletions, request), *_left_behind(environment, deletions))
+
+
+def waiting_warnings(
+    environment: str, deletions: Deletions, request: CommandLine | None = None
+) -> tuple[Diagnostic, ...]:
+    """Return the diagnostics of pending deletions, which can be derived from the state alone.
+
+    `request` is the `nyl teardown` command to repeat, if a reconcile would not continue the same teardown.
+    """
+    return (*_waiting_units(environment, deletions, request), *preview_warnings(environment, deletions))
+
+
+def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
+    """Name what `nyl teardown --unit` does not stop for: a unit's declared consumers, and its Retain.
+
+    The ledger must contain the teardown requests.
+    """
+    environment = ledger.snapshot.environment
+    consumers = dependents_of(ledger_needs(ledger))
+    owned = owned_kinds(ledger.recorded)
+    for name in sorted(named):
+        document = ledger.desired_of(name)
+        if document is None or document.unit.uid is None or is_in_progress(document):
+            continue
+        # The consumers of a unit that is not declared stop its teardown, and are reported with that stop.
+        users = sorted((consumers[name] & owned.keys()) - named) if may_be_recreated(document, owned) else []
+        facts = [f"is still used by {', '.join(users)}"] if users else []
+        if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+            facts.append("has `deletionPolicy: Retain`")
+        if facts:
+            message = f"`nyl teardown` destroys unit {name} of {environment}, although it {' and '.join(facts)}"
+            fix = _recreation_step(document, is_declared=name in owned)
+            yield Diagnostic(Code.TEARDOWN_FORCED, message, fix, Severity.WARNING, environment, name)
+
+
+def _recreation_step(document: DesiredUnit, *, is_declared: bool) -> str:
+    environment = document.unit.environment
+    steps: list[object] = [] if is_declared else ["declare it and "]
+    steps.append("run ")
+    if document.hold is not None or (document.deletion is not None and document.deletion.hold):
+        steps += [command("resume", environment, unit=document.unit.name), " and "]
+    return Sentence("to create it again afterwards, without its data, ", *steps, command("reconcile", environment))
+
+
+def rename_warnings(ledger: Ledger, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
+    """Explain how to rename or move each leaving unit that resembles another one."""
+    return (moved_warning(ledger, entry.unit) for entry in leaving if entry.unit in ledger.look_alikes)
+
+
+def with_rename_fixes(
+    ledger: Ledger, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
+) -> tuple[Diagnostic, ...]:
+    """Give the consequences of a probable rename the fix of its NYL-UNIT-MOVED, so that no other fix competes."""
+    found, fixes = list(diagnostics), list[str]()
+    for entry in leaving:
+        for moved in rename_warnings(ledger, [entry]):
+            if _is_superseded(ledger, found, entry.unit):
+                found = [each for each in found if each != moved]
+                continue
+            fixes.append(moved.fix)
+            # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
+            if ledger.provenance_of(str(moved.unit)) is None:
+                following = _consequences(ledger, found, entry.unit, str(moved.unit))
+                found = [replace(each, fix=moved.fix) if each in following else each for each in found]
+    if fixes and len(fixes) == len(leaving):
+        found = [replace(each, fix=Clauses(*fixes)) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
+    return tuple(found)
+
+
+def _is_superseded(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str) -> bool:
+    """Return whether it is too late for `movedFrom`, and the pending teardown's warning has the remaining choices."""
+    twin = ledger.look_alikes[old]
+    has_run = twin.environment is None and ledger.provenance_of(twin.unit.name) is not None
+    is_pending = any(each.unit == old and each.code is Code.TEARDOWN_PENDING for each in diagnostics)
+    return twin.shares_resources and has_run and is_pending
+
+
+def _consequences(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, new: str) -> list[Diagnostic]:
+    """Return the diagnostics about the old unit's pending teardown, or a claim that the two units dispute."""
+    owner = f"{ledger.snapshot.environment}/{old}"
+    subjects = {(old, Code.TEARDOWN_PENDING), (old, Code.RESOURCE_CLAIMED)}
+    if any(each.unit == new and each.related == owner for each in diagnostics):
+        subjects |= {(new, Code.RESOURCE_CLAIMED), (new, Code.PLAN_FAILED)}
+    if recorded_owner(ledger.observed_of(new)) == owner:
+        subjects.add((new, Code.UNIT_FAILED))
+    return [each for each in diagnostics if (each.unit, each.code) in subjects]
+
+
+def preview_warnings(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:
+    """List the previews that use each unit whose teardown may start."""
+    for unit, previews in deletions.record.previews.items():
+        yield Diagnostic(
+            Code.PREVIEW_DEPENDENT,
+            f"previews do not prevent the teardown of unit {unit} of {environment}, and these still use it: "
+            f"{', '.join(previews)}",
+            f"update their branches so that they no longer use {environment}/{unit}, or remove the previews",
+            Severity.WARNING,
+            environment,
+            unit,
+        )
+
+
+def _left_behind(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:
+    for name, document in deletions.record.documents.items():
+        kind = deletions.settlement.owned.get(name)
+        if kind is not None and _changed_kind(document) and name in deletions.ledger.dropped:
+            yield _kind_changed(environment, document, kind)
+    for name in deletions.released:
+        kept = deletions.ledger.desired_of(name)
+        yield _released(environment, name, held=kept is not None and kept.lifecycle is LifecycleState.HELD)
+    for name, leftovers in deletions.incomplete.items():
+        yield _incomplete(environment, name, leftovers)
+
+
+def _changed_kind(document: DesiredUnit) -> bool:
+    return document.deletion is not None and document.deletion.reason is DeletionReason.KIND_CHANGE
+
+
+def _kind_changed(environment: str, document: DesiredUnit, kind: Kind) -> Diagnostic:
+    """Warn that the old incarnation was removed and the next run creates the new one."""
+    unit = document.unit
+    return Diagnostic(
+        Code.UNIT_KIND_CHANGE,
+        f"unit {unit.name} of {environment} changed its kind; the previous {unit.kind} was removed from the state, "
+        f"and the next run creates the {kind[1]}",
+        Sentence("run ", command("reconcile", environment), " again"),
+        Severity.WARNING,
+        environment,
+        unit.name,
+    )
+
+
+def _released(environment: str, unit: str, *, held: bool) -> Diagnostic:
+    left = "it is held without an incarnation to prevent its recreation," if held else "it was removed from the state"
+    return Diagnostic(
+        Code.UNIT_RELEASED,
+        f"unit {unit} of {environment} was released: {left} and its resources were kept",
+        "delete the resources manually when they are no longer needed; the transition commit lists them",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
+
+
+def _incomplete(environment: str, unit: str, leftovers: str) -> Diagnostic:
+    return Diagnostic(
+        Code.TEARDOWN_INCOMPLETE,
+        f"the teardown of unit {unit} of {environment} finished, but resources may remain: {leftovers}",
+        "check for remaining resources and delete them manually",
+        Severity.WARNING,
+        environment,
+        unit,
+    )
+
+
+def _waiting_units(environment: str, deletions: Deletions, request: CommandLine | None) -> Iterator[Diagnostic]:
+    record, ended = deletions.record, deletions.outcome.ended
+    for name, decision in record.decisions.items():
+        document = record.documents[name]
+        if name in record.errors:
+            yield from record.errors[name].about(environment=environment, unit=name).diagnostics
+        if _changed_kind(document) and name not in deletions.ledger.dropped:
+            yield _kind_change(environment, name, document, decision)
+        if decision.stop is not None and decision.status in _WAITS and name not in ended:
+            yield _waits(deletions, document, decision.stop, request)
+        if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
+            yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
+        elif failure and request and ended[name].is_misunderstood:
+            yield _not_requested(environment, name, failure, request)
+        elif failure:
+            yield _not_started(environment, document, failure, decision, request)
+        if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
+            is_preview = deletions.ledger.snapshot.record.preview is not None
+            yield from _script_warnings(document, deletions.observed_of(name), is_preview=is_preview)
+        if deletions.overrides_declaration(name):
+            yield _still_declared(environment, document)
+
+
+def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
+    state = "must be deleted before the new kind can start"
+    if document.lifecycle is LifecycleState.HELD:
+        state, fix = "is held", Sentence("lift its hold with ", command("resume", environment, unit=unit))
+    elif is_in_progress(document):
+        fix = Sentence("finish its teardown; run ", command("status", environment), " for details")
+    else:
+        fix = Sentence(
+            "run ",
+            command("state forget", environment, unit=unit),
+            " and reconcile again to keep the resources (for example, from Terraform to OpenTofu); to undo the change, "
+            "restore the old kind in source",
+        )
+        if decision.status is TeardownStatus.UNPERMITTED:
+            fix = Sentence(
+                fix, "; to destroy the resources, ", Phrase("pass --allow-teardown", in_workflow="approve the teardown")
+            )
+    message = f"unit {unit} of {environment} changed its kind; the previous {document.unit.kind} {state}"
+    return Diagnostic(Code.UNIT_KIND_CHANGE, message, fix, Severity.WARNING, environment, unit)
+
+
+def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: CommandLine | None) -> Diagnostic:
+    environment, unit = deletions.ledger.snapshot.environment, document.unit.name
+    decision = deletions.record.decisions[unit]
+    match stop.cause:
+        case Cause.NEWER_COMMIT:
+            return tip_warning(environment, Sentence(f"unit {unit} stays in {environment}: ", stop.text), unit)
+        case Cause.TEARDOWN_NOT_ALLOWED:
+            grants = (each.grant for each in deletions.record.decisions.values() if each.grant)
+            run = allowing_command(environment, stop.lifted_by, grants)
+            message, fix = _unpermitted(document, stop, run, is_rolled_back=unit in deletions.ledger.rolled_back)
+        case Cause.SHARED_RESOURCES | Cause.NEVER_SUCCEEDED:
+            message, fix = _unrequested(deletions, document, stop)
+        case Cause.LEAVING_CONSUMER:
+            message, fix = _behind(environment, unit, document, decision)
+        case Cause.TEARDOWN_WAIT:
+            message, fix = _waiting(environment, unit, decision, request)
+        case Cause.IN_USE:
+            message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
+            fix = _consumers_fix(deletions, unit, decision.dependents, request)
+        case Cause.INCOMPLETE_TEARDOWN:
+            message, fix = _unready(document, decision, request)
+        case _:
+            message = _unapproved(environment, unit, stop)
+            stopped = deletions.ledger.stopped.get(unit)
+            shown = stopped.digest if stopped and stopped.planned else None
+            fix = teardown_step(environment, unit, stop, shown, request)
+    return Diagnostic(_WAITS[decision.status], message, fix, Severity.WARNING, environment, unit)
+
+
+def _unpermitted(document: DesiredUnit, stop: Stop, run: CommandLine, *, is_rolled_back: bool) -> tuple[str, str]:
+    environment, unit = document.unit.environment, document.unit.name
+    tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear ", _IT, " down")
+    if _changed_kind(document):  # the new kind often manages the same resources, so the teardown comes last
+        why = Phrase("changed its kind")
+        fix = Sentence("restore its former kind to keep it, ", _forget(environment, unit), ", or ", tear_down)
+    else:
+        why = LEFT_OWNERSHIP_SET
+        keep = ("commit `deletionPolicy: Retain` for ", _IT) if is_rolled_back else ("restore ", _IT, " in source")
+        fix = Sentence(tear_down, ", ", *keep, " to keep ", _IT, ", or ", _forget(environment, unit))
+    waits = Sentence(f"unit {unit} of {environment} ", why, "; its teardown waits for ")
+    return Sentence(waits, ALLOW_TEARDOWN, stop.text and ", and ", stop.text), fix
+
+
+def _forget(environment: str, unit: str) -> str:
+    let_go = Phrase("let it go without a teardown with ", for_several="let one go without a teardown, as in ")
+    return Sentence(let_go, command("state forget", environment, unit=unit))
+
+
+def _unrequested(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
+    environment = document.unit.environment
+    unit = document.unit.name
+    skipped = Sentence(f"unit {unit} of {environment} is not torn down, even with ", ALLOW_TEARDOWN, ", because ")
+    tear_down = command("teardown", environment, unit=unit)
+    if stop.cause is Cause.SHARED_RESOURCES:
+        twin = deletions.ledger.look_alikes.get(unit)
+        # `nyl teardown` overrides a guess, but not a claim.
+        otherwise = Sentence("run ", tear_down)
+        if twin is not None and not is_guess(document, twin):
+            otherwise = Sentence(f"correct `spec.claims` of {twin.address}")
+        fix = Sentence(_forget(environment, unit), "; if the two units are unrelated, ", otherwise)
+        return Sentence(skipped, "unit ", stop.text), with_claims_hint(fix, document, twin)
+    return (
+        Sentence(
+            skipped,
+            why_unproven(deletions.observed_of(unit)),
+            ", and that spec may name resources that are not its own",
+        ),
+        Sentence(
+            "check what it would delete with ",
+            command("plan", environment, teardown=True, unit=unit),
+            "; if the unit created that, run ",
+            tear_down,
+            "; otherwise ",
+            _forget(environment, unit),
+        ),
+    )
+
+
+def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None, *, is_preview: bool) -> Iterator[Diagnostic]:
+    """Warn if a script's teardown may delete more, or less, than the script created."""
+    environment, unit = document.unit.environment, document.unit.name
+    # A preview is always torn down, so its claims have already settled which resources are its own.
+    is_settled = is_preview and "claims" in document.spec
+    if is_unproven(document, observed) and is_permitted(document) and not is_settled:
+        yield Diagnostic(
+            Code.TEARDOWN_UNPROVEN,
+            f"the teardown of unit {unit} of {environment} may delete resources that the unit did not create, because "
+            f"{why_unproven(observed)}",
+            "check that the resources which its `teardown` step names were its own",
+            Severity.WARNING,
+            environment,
+            unit,
+        )
+    attempts = attempts_of(document, observed)
+    if attempts.other_teardown and not attempts.versions:
+        yield Diagnostic(
+            Code.TEARDOWN_INCOMPLETE,
+            f"unit {unit} of {environment} is torn down with its spec from commit {document.source_commit[:12]}, but "
+            "an attempt with another `teardown`, `values` or `env` may have left resources behind",
+            f"check for the resources of its attempts up to commit {attempts.source_commit[:12]}, and delete them "
+            "manually",
+            Severity.WARNING,
+            environment,
+            unit,
+        )
+
+
+def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent], request: CommandLine | None) -> str:
+    """Return the fix for a teardown that remaining units stop."""
+    environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
+    fix = dependents_fix(environment, unit, users)
+    anyway = _despite_dependents(deletions.record.documents[unit], decisions[unit], request)
+    if unit in deletions.record.overridable or any(user.directory is not None for user in users):
+        return Clauses(fix, anyway)
+    if not are_local(users):
+        return fix
+    for user in map(str, users):
+        if user in decisions and decisions[user].status is TeardownStatus.HAS_PRODUCERS:
+            return Sentence(
+                f"to keep {unit} for {user}, set `deletionPolicy: Retain` on it too and commit; to tear it down "
+                "anyway, run ",
+                command("teardown", environment, all=True, allow_dependents=True),
+            )
+        document = deletions.ledger.desired_of(user)
+        if document is not None and not is_tombstone(document):
+            return Sentence(
+                f"deploy {user} without {unit} first (",
+                command("status", environment),
+                " shows what it waits for), and the same ",
+                command("reconcile", environment, allow_teardown=True),
+                f" tears {unit} down; ",
+                anyway,
+            )
+    return Clauses(Sentence(fix, ", then run ", request or command("reconcile", environment)), anyway)
+
+
+def _despite_dependents(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> str:
+    environment = document.unit.environment
+    # A teardown with unmet requirements gets this far only with --allow-incomplete.
+    run = request or command("reconcile", environment, allow_incomplete=bool(document.readiness))
+    grant = decision.grant
+    if request is not None:  # `nyl plan --teardown` does not plan a unit that is in use, so it shows no digest
+        grant = Grant()
+    return Sentence("to tear it down anyway, ", _retry(document, grant, run.with_options(allow_dependents=True)))
+
+
+def _retry(document: DesiredUnit, grant: Grant | None, run: CommandLine) -> str:
+    """Return the step that runs a command with the options that the unit's teardown needs."""
+    stop = Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant or Grant())
+    return teardown_step(document.unit.environment, document.unit.name, stop, request=run)
+
+
+def _unapproved(environment: str, unit: str, stop: Stop) -> str:
+    if stop.cause in (Cause.OUTSIDE_PLAN, Cause.UNSEEN):
+        return Sentence(f"the deletion of unit {unit} of {environment} is ", stop.text)
+    return Sentence(f"the teardown of unit {unit} of {environment} waits for an approval: ", stop.text)
+
+
+def _behind(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> tuple[str, str]:
+    torn_down = document.deletion is None or document.deletion.intent is DeletionIntent.TEARDOWN
+    what = "its teardown waits" if torn_down else "it stays in the state"
+    others = ", ".join(decision.others)
+    return (
+        f"unit {unit} of {environment} is being deleted; {what} until its dependents are removed: {others}",
+        Sentence(f"finish deleting {others} first; run ", command("status", environment), " for details"),
+    )
+
+
+def _waiting(environment: str, unit: str, decision: TeardownDecision, request: CommandLine | None) -> tuple[str, str]:
+    return (
+        f"unit {unit} of {environment} waits for the teardown of {', '.join(decision.others)}, which is still in "
+        "progress",
+        Sentence(
+            "run ",
+            request if is_preview_step(request) else command("reconcile", environment),
+            " once the wait is over, or confirm the removal with ",
+            command("teardown", environment, unit=decision.others, confirm_removed=True),
+        ),
+    )
+
+
+def _unready(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> tuple[str, str]:
+    environment, unit = document.unit.environment, document.unit.name
+    run = request or command("reconcile", environment)
+    return (
+        f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: "
+        f"{'; '.join(document.readiness)}",
+        Sentence(
+            "keep the unit declared, fix these problems and reconcile it before the teardown; to tear it down anyway, ",
+            _retry(document, decision.grant, run.with_options(allow_incomplete=True)),
+            " and check for remaining resources",
+        ),
+    )
+
+
+def _not_started(
+    environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision, request: CommandLine | None
+) -> Diagnostic:
+    from nyl.units.remedies import remedy
+
+    unit = document.unit.name
+    # The fix approves nothing. If the unit needs an approval, the next run reports that.
+    grant = decision.grant and replace(decision.grant, approval=False, teardown=not is_permitted(document))
+    retry = _retry(document, grant, command("reconcile", environment))
+    fix: str = Sentence(remedy(failure.message, failure.category), ", then ", retry)
+    if request is not None and is_preview_step(request):
+        fix = preview_retry(remedy(failure.message, failure.category), unit, request)
+    elif failure.category is FailureCategory.EXECUTION:  # the tool failed, perhaps because of the unit's files
+        fix = Sentence(
+            fix,
+            f"; the teardown uses the files of commit {document.source_commit[:12]}, so if the error is in them, "
+            "commit the correction and run ",
+            command("teardown", environment, unit=unit, source="HEAD"),
+        )
+    message = f"the teardown of unit {unit} failed before it destroyed anything, and is still pending: "
+    return Diagnostic(Code.UNIT_FAILED, Sentence(message, failure.message), fix, Severity.WARNING, environment, unit)
+
+
+def _not_requested(environment: str, unit: str, failure: Failed, request: CommandLine) -> Diagnostic:
+    message = Sentence(f"the teardown of unit {unit} did not start: ", failure.message)
+    fix = Sentence("to destroy all of its resources, unset the variable and run ", request)
+    return Diagnostic(Code.UNIT_FAILED, message, fix, Severity.WARNING, environment, unit)
+
+
+def _denied(environment: str, unit: str, document: DesiredUnit | None, error: str) -> Diagnostic:
+    fix = "to tear the unit down, change the policy in a separate commit first"
+    if document is not None and document.deletion is not None:
+        cancel = Sentence("run ", abandon_command(document.unit)) if is_permitted(document) else "restore it in source"
+        forget = command("state forget", environment, unit=unit)
+        fix = Sentence("to keep the unit, ", cancel, "; to stop managing its resources, run ", forget, f"; {fix}")
+    message = Sentence(f"the teardown of unit {unit} destroyed nothing: ", error)
+    return Diagnostic(Code.POLICY_DENIED, message, fix, Severity.WARNING, environment, unit)
+
+
+def _still_declared(environment: str, document: DesiredUnit) -> Diagnostic:
+    unit, cause = document.unit.name, "has started" if is_in_progress(document) else "was requested"
+    return Diagnostic(
+        Code.TEARDOWN_CONTINUES,
+        f"unit {unit} of {environment} is declared, but its teardown {cause} and continues without --allow-teardown",
+        Sentence(how_to_keep(document), "; otherwise let the teardown finish"),
+        Severity.WARNING,
+        environment,
+        unit,
+    )

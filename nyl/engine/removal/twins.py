@@ -1,0 +1,351 @@
+"""Find the unit that a leaving unit's teardown would damage, after an unannounced rename, move or copy.
+
+A script's *twin* has one of its claims or, without claims, the same teardown inputs. `rules.twins` compares them, and
+this module reads the candidates from the source. For all kinds, a new unit with the same execution key inputs is a
+*look-alike*.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Set
+from functools import cache, cached_property
+from itertools import chain
+from typing import Any
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Problems, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.recorded_units import as_checked
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.dependents import ledger_needs, spared_units
+from nyl.engine.rules.attempts import for_teardown, may_exist
+from nyl.engine.rules.declarations import RecordedKinds, follows_source, policy_of
+from nyl.engine.rules.execution_key import keyed_spec
+from nyl.engine.rules.ledger import Ledger, LookAlike, NamesInHistory
+from nyl.engine.rules.twins import are_separate, has_same_teardown, have_claims, reads_own_name, result_of
+from nyl.project.units import SCRIPT_KIND, DeletionPolicy, RenderedUnit, UnitAddress, moved_from
+from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.driver import Driver
+
+_SHARED_FIELDS = 2
+"""The number of equal fields from which two specs that differ in one field count as similar."""
+
+
+class TwinSearch:
+    """Finds the twins of one environment's leaving scripts at a commit. Environments are rendered when first needed."""
+
+    def __init__(self, workspace: Workspace, ledger: Ledger, kinds: RecordedKinds, commit: str) -> None:
+        self._workspace = workspace
+        self._ledger = ledger
+        self._kinds = kinds
+        self._commit = commit
+        self._environment = ledger.snapshot.environment
+        self._recorded = ledger.recorded
+        self._units = cache(self._render)
+        self._scripts_of = cache(self._select_scripts)
+        self._has_commit = cache(SourceRemote(workspace).has_commit)
+
+    def scripts(self, names: Iterable[str]) -> Iterator[DesiredUnit]:
+        """Yield the scripts among these units that would be torn down unasked, with the spec that they would use."""
+        for name in sorted(names):
+            observed = self._ledger.observed_of(name)
+            document = for_teardown(self._recorded[name], observed)
+            is_undecided = follows_source(document) and may_exist(document, observed)
+            if document.unit.kind == SCRIPT_KIND and is_undecided and not self._is_kept(document):
+                yield document
+
+    def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
+        """Yield a script's twins: the one that an earlier run found, those that remain, and those that enter."""
+        for twin in chain(self._known(document), self._remaining(document)):
+            if not _is_separate(document, twin.unit):
+                yield twin
+        if document.unit.name not in self._scripts_of(self._environment):
+            yield from self._entering(document)
+
+    def survives_decommission(self, twin: LookAlike) -> bool:
+        """Return whether `nyl teardown --all` leaves a twin's resources in place."""
+        name = twin.unit.name
+        if twin.environment is not None or self._ledger.is_held(name):
+            return True
+        if name in self._recorded:
+            return self._is_kept(self._recorded[name]) or name in self._spared
+        return twin.unit.deletion_policy is DeletionPolicy.RETAIN
+
+    def _known(self, document: DesiredUnit) -> Iterator[LookAlike]:
+        address = document.twin or (document.deletion.successor if document.deletion else None)
+        if address is None:
+            return
+        environment, _, name = address.rpartition("/")
+        for unit in self._scripts_of(environment or self._environment).values():
+            if name in (unit.name, *unit.former_names):
+                yield LookAlike(unit, True, environment or None)
+        if not environment and name in self._recorded:
+            yield from self._if_remaining(self._recorded[name], document)
+
+    def _remaining(self, document: DesiredUnit) -> Iterator[LookAlike]:
+        name = document.unit.name
+        result = result_of(document, self._ledger.observed_of(name))
+        for other in self._by_result.get(result, ()) if result else ():
+            if other != name and not reads_own_name(document, UnitAddress(other, self._environment)):
+                yield from self._if_remaining(self._recorded[other], document)
+
+    @cached_property
+    def _by_result(self) -> Mapping[str | None, list[str]]:
+        found: dict[str | None, list[str]] = {}
+        for name, document in self._recorded.items():
+            observed = self._ledger.observed_of(name)
+            if document.unit.kind == SCRIPT_KIND:
+                found.setdefault(result_of(for_teardown(document, observed), observed), []).append(name)
+        return found
+
+    @cached_property
+    def _spared(self) -> Set[str]:
+        """The direct and indirect producers of the held and retained units, whose teardowns those prevent."""
+        needs = ledger_needs(self._ledger)
+        keeping = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
+        return spared_units(needs, keeping).keys()
+
+    def _protects_producers(self, document: DesiredUnit) -> bool:
+        is_retained = policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN
+        has_resources = document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
+        return is_retained or has_resources or self._ledger.is_held(document.unit.name)
+
+    def _if_remaining(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
+        """Yield a recorded unit that is declared, held or retained, or that is spared while `leaving` is not."""
+        name, driver = document.unit.name, self._workspace.recorded_driver(document.unit)
+        is_spared = name in self._spared and leaving.unit.name not in self._spared
+        if declared := self._scripts_of(self._environment).get(name):
+            yield LookAlike(declared, True)
+        elif driver and document.unit.uid and (is_spared or self._ledger.is_held(name) or self._is_kept(document)):
+            yield LookAlike(as_checked(document, driver, self._workspace).rendered, True)
+
+    def _entering(self, document: DesiredUnit) -> Iterator[LookAlike]:
+        own, baselines = self._environment, self._baselines()
+        declared = self._units(self._commit, own).keys()
+        # Nothing has entered another environment since a run of this commit, so those need not be rendered.
+        others = self._workspace.partial_project_at(self._commit).environments if baselines != [self._commit] else {}
+        for environment in (own, *sorted(others.keys() - {own})):
+            for unit in self._scripts_of(environment).values():
+                is_equal = has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared)
+                if is_equal and (have_claims(document.spec, unit.spec) or self._enters(unit, environment, document)):
+                    yield LookAlike(unit, True, None if environment == own else environment)
+
+    def _enters(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+        """Return whether a unit's teardown has become equal since the leaving unit's environment was last recorded."""
+        if self._is_new(unit, environment, leaving):
+            return True
+        # Services often have one teardown text, such as `./down.sh`, and differ only in their directories.
+        if _directory(unit.spec) != _directory(leaving.spec):
+            return False
+        address, declared = UnitAddress(unit.name, environment), self._units(self._commit, self._environment).keys()
+        earlier = self._earlier_specs(unit, environment)
+        return not all(has_same_teardown(leaving, address, spec, declared) for spec in earlier)
+
+    def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
+        """Yield the spec that a unit would be torn down with, or else its declarations at the last recorded commits."""
+        recorded = self._recorded.get(unit.name) if environment == self._environment else None
+        if recorded is not None and recorded.unit.uid is not None:
+            yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
+            return
+        for commit in filter(self._has_commit, self._baselines()):
+            units = self._units(commit, environment)
+            yield from (units[name].spec for name in (unit.name, *unit.former_names) if name in units)
+
+    def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+        """Return whether a unit was not declared at a commit that the leaving unit's environment last recorded."""
+        names, record = {unit.name, *unit.former_names}, self._ledger.snapshot.environment_record
+        commits = self._baselines()
+        if record is not None and environment == self._environment:
+            if names.isdisjoint(record.ownership):
+                return True
+            commits.remove(record.source_commit)
+            # Earlier releases recorded no twin for a unit that left while it was held, or in a run with --unit.
+            if leaving.deletion is None and leaving.unit.name not in record.ownership:
+                commits.append(leaving.source_commit)
+        return any(not self._has_commit(each) or names.isdisjoint(self._units(each, environment)) for each in commits)
+
+    def _baselines(self) -> list[str]:
+        """Return the commits of the last transition and of the dead runs since."""
+        record, dead = self._ledger.snapshot.environment_record, self._ledger.takeover.runs.values()
+        recorded = [record.source_commit] if record else []
+        return list(dict.fromkeys((*recorded, *(ref.record.source_commit for ref in dead))))
+
+    def _is_kept(self, document: DesiredUnit) -> bool:
+        return self._kinds.leaving_effect(document) is not LeavingEffect.TEARDOWN
+
+    def _select_scripts(self, environment: str) -> dict[str, RenderedUnit]:
+        units = self._units(self._commit, environment)
+        return {name: unit for name, unit in units.items() if unit.kind == SCRIPT_KIND}
+
+    def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
+        project = self._workspace.partial_project_at(commit)
+        environment = project.environments.get(name)
+        return project.render_adding(environment, Problems()).units if environment else {}
+
+
+def record_twins(
+    workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, history: NamesInHistory | None = None
+) -> None:
+    """Find the look-alikes and twins of the leaving units.
+
+    A twin is recorded in the leaving unit's document even if that is held, because later runs cannot see it enter.
+    """
+    recorded, owned = ledger.recorded, prepared.kinds
+    leaving = [name for name, each in recorded.items() if owned.get(name) != (each.unit.api_version, each.unit.kind)]
+    search = TwinSearch(workspace, ledger, RecordedKinds(workspace.recorded_driver), prepared.source.commit)
+    twins = {each.unit.name: twin for each in search.scripts(leaving) if (twin := next(search.twins(each), None))}
+    ledger.look_alikes = _find_look_alikes(prepared.units, ledger.snapshot, history) | twins
+    for name, document in recorded.items():
+        address = twins[name].address if name in twins else None
+        if document.twin != address:
+            ledger.desired[name] = replace(document, twin=address)
+
+
+def surviving_twins(
+    workspace: Workspace, ledger: Ledger, kinds: RecordedKinds, commits: Iterable[str]
+) -> dict[str, LookAlike]:
+    """Return the twins that `nyl teardown --all` does not tear down, by the script that it must therefore spare."""
+    found = {}
+    for commit in commits:
+        search = TwinSearch(workspace, ledger, kinds, commit)
+        for document in search.scripts(ledger.recorded):
+            if twin := next(filter(search.survives_decommission, search.twins(document)), None):
+                found[document.unit.name] = twin
+    return found
+
+
+def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
+    """Return whether two units were matched by their specs' text, and not by their claims."""
+    return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
+
+
+def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
+    """Add to a fix how to avoid the guess about two scripts."""
+    if leaving.unit.kind != SCRIPT_KIND or (twin is not None and not is_guess(leaving, twin)):
+        return fix
+    return Sentence(fix, "; from now on, `spec.claims` in each Command settles which resources it manages")
+
+
+def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
+    """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
+    leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
+    warning = _moved_warning(ledger, old)
+    if leaving is None:
+        return warning
+    return replace(warning, fix=with_claims_hint(warning.fix, leaving, ledger.look_alikes[old]))
+
+
+def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
+    environment, similar = ledger.snapshot.environment, ledger.look_alikes[old]
+    new = similar.unit
+    if similar.environment is None:
+        has_run = ledger.provenance_of(new.name) is not None
+        return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
+    fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
+    if new.name == old:
+        move = f"nyl state move -e {similar.environment} --from-environment {environment} --unit {old}"
+        fix = Sentence(
+            f"if it has not run in {similar.environment} yet, move its receipt with `{move}`; otherwise ", fix
+        )
+    message = f"unit {old} is leaving {environment} and resembles unit {similar.address} ({new.location})"
+    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
+
+
+def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
+    """Build NYL-UNIT-MOVED. `movedFrom` is no longer suggested once the new unit has run."""
+    fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its uid and receipt"
+    if has_run and dropped:
+        fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
+    elif has_run:
+        fix = Sentence(
+            f"a rename needs `movedFrom: {old}` before {new.name} first runs; since it has run, drop {old} and "
+            "keep the resources with ",
+            command("state forget", environment, unit=old),
+        )
+    message = f"unit {old} is leaving {environment} and resembles unit {new.name} ({new.location})"
+    return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)
+
+
+def _find_look_alikes(
+    units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
+) -> dict[str, LookAlike]:
+    """Return the best match of each leaving unit that has one."""
+    leaving = {
+        name: doc
+        for name, doc in state.desired.items()
+        if name not in units and doc.unit.uid and doc.lifecycle is not LifecycleState.RETAINED
+    }
+    if not leaving:
+        return {}
+    new = units.keys() - {name for name, observed in state.observed.items() if observed.receipt}
+    changed = new | leaving.keys()
+    ownership = set(state.environment_record.ownership if state.environment_record else ())
+    declared = {alias: unit.rendered for unit in units.values() for alias in (unit.name, *unit.rendered.former_names)}
+    spec_of = cache(lambda name: _comparable(units[name].rendered.spec, units[name].driver, changed))
+    found = {}
+    for name, document in leaving.items():
+        successor = document.deletion.successor if document.deletion else None
+        # Earlier versions created a second unit when a rename was reverted.
+        successor = successor or next((old for old in moved_from(document.spec) if old in units), None)
+        if successor is not None and successor in declared and not _is_separate(document, declared[successor]):
+            found[name] = LookAlike(declared[successor], True)
+            continue
+        # After a --unit run or a hold, the successor may have run before the deletion was recorded.
+        candidates = units.keys() if document.deletion is None and name not in ownership else new
+        kind = (document.unit.api_version, document.unit.kind)
+        others = [units[other].rendered for other in sorted(candidates)]
+        others = [other for other in others if (other.api_version, other.kind) == kind]
+        others = [other for other in others if not _is_separate(document, other)]
+        if not others:
+            continue
+        # Without the history, a `movedFrom` that matches no record may be the end of a chain that starts here.
+        moved = next((other for other in others if other.former_names and other.name not in state.desired), None)
+        if moved is not None and (history is None or history(document) is None):
+            found[name] = LookAlike(moved, True)
+            continue
+        old = _comparable(document.spec, units[others[0].name].driver, changed)
+        matches = [match for other in others if (match := _compare(old, spec_of(other.name), other))]
+        if matches:
+            found[name] = max(matches, key=lambda match: match.shares_resources)
+    return found
+
+
+def _is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
+    """Compare the claims of two scripts. Another kind may give that field a different meaning."""
+    return leaving.unit.kind == other.kind == SCRIPT_KIND and are_separate(leaving.spec, other.spec)
+
+
+def _directory(spec: Data) -> str:
+    return posixpath.normpath(str(spec.get("workingDir", ".")))
+
+
+def _comparable(spec: Data, driver: Driver, changed: Set[str]) -> Data:
+    """Return the part of a spec that is included in the execution key, without the names of changed producers."""
+    return keyed_spec(driver, _without_producers(spec, changed), ())
+
+
+def _without_producers(value: Any, names: Set[str]) -> Any:
+    """Blank references to these units, which may have been renamed in the same commit."""
+    if isinstance(value, list | tuple):
+        return [_without_producers(item, names) for item in value]
+    if not isinstance(value, Mapping):
+        return value
+    reference = value.get("fromUnit")
+    if isinstance(reference, Mapping) and str(reference.get("unit")) in names:
+        return {"fromUnit": {**reference, "unit": None}}
+    return {key: _without_producers(item, names) for key, item in value.items()}
+
+
+def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | None:
+    if before == after:
+        # Equal commands that read the unit's name work on separate resources.
+        return LookAlike(rendered, "NYL_UNIT" not in str(before))
+    if rendered.kind == SCRIPT_KIND:
+        return None
+    equal = [before.get(field) == after.get(field) for field in before.keys() | after.keys()]
+    return LookAlike(rendered, False) if equal.count(False) == 1 and sum(equal) >= _SHARED_FIELDS else None

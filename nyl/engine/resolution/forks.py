@@ -1,0 +1,126 @@
+"""Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base."""
+
+from contextlib import suppress
+from functools import cache, partial
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import NylError
+from nyl.engine.prepare.declaration_history import DeclarationHistory
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.recorded_names import name_among
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.unit_versions import UnitVersions
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.source_checks import Deployed
+from nyl.engine.rules.ancestry import Relation, keeps_unit, missing_changes, removes_spared_unit
+from nyl.engine.rules.ledger import Ledger
+from nyl.git.history import fetch_merge_base, is_known_ancestor, precedes
+from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
+from nyl.state.model.snapshot import environment_names, former_names
+from nyl.state.store import StateStore
+
+
+class _Fork(Struct, frozen=True):
+    relation: Relation
+    base: str | None = None
+    """The merge base of diverged commits, if they have one."""
+
+
+class Forks:
+    """Compares a run's source commit with recorded commits. A shallow clone is deepened as needed."""
+
+    def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, ledger: Ledger) -> None:
+        source = prepared.source
+        self._workspace = workspace
+        self._environment = prepared.environment
+        self._store = store
+        self._ledger = ledger
+        self._commit = source.commit
+        self._tip = source.snapshot.base if source.snapshot else source.commit
+        self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
+        self._fork = cache(self._find_fork)
+
+    def is_older(self, unit: str, recorded: str) -> bool | None:
+        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown."""
+        fork = self._fork(recorded)
+        if fork.relation is Relation.UNKNOWN:
+            return None
+        is_changed = partial(self._has_own_version, unit, recorded, fork.base)
+        return keeps_unit(fork.relation, is_changed, is_forward_only=True)
+
+    def is_diverged(self, recorded: str) -> bool:
+        """Return whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
+        return self._fork(recorded).relation is Relation.DIVERGED
+
+    def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
+        """Return whether a unit that a recorded commit declares is only missing from the source, and not removed."""
+        fork = self._fork(recorded)
+        is_changed = partial(self._has_removed, document, fork.base)
+        return keeps_unit(fork.relation, is_changed, is_forward_only=is_forward_only)
+
+    def removes(self, document: DesiredUnit, spared_since: str) -> bool:
+        """Return whether the source has removed a unit that an earlier source commit merely lacked."""
+        fork = self._fork(spared_since)
+        return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.base))
+
+    def adds_again(self, former: FormerUnit) -> bool:
+        """Return whether the source added a released or moved unit again after it left."""
+        fork = self._fork(former.removed_at)
+        if fork.relation is not Relation.DIVERGED:
+            return fork.relation is Relation.CONTAINS
+        return self._changes_ownership(former.unit, former.names, fork.base)
+
+    def _find_fork(self, recorded: str) -> _Fork:
+        """Relate the source commit to a recorded one. A snapshot counts as its base."""
+        repository, tip = self._workspace.repository, self._tip
+        if tip is None or recorded == self._commit:
+            return _Fork(Relation.CONTAINS)
+        deployed = Deployed(recorded, self._store, None)
+        with suppress(NylError):
+            deployed.resolve_snapshot(fetch=True)
+            if is_known_ancestor(repository, deployed.commit, tip):
+                return _Fork(Relation.CONTAINS)
+            refs = SourceRemote(self._workspace).refs
+            is_older = precedes(repository, refs, tip, deployed.commit, ())
+            if is_older is not False:
+                return _Fork(Relation.OLDER if is_older else Relation.UNKNOWN)
+            base = fetch_merge_base(refs, deployed.commit, tip)
+            return _Fork(Relation.CONTAINS) if base == deployed.commit else _Fork(Relation.DIVERGED, base)
+        return _Fork(Relation.UNKNOWN)
+
+    def _has_own_version(self, unit: str, recorded: str, base: str | None) -> bool:
+        """Return whether the source's side changed a unit, or repeated the recorded side's changes, as a squash does.
+
+        The changes of its producers count too, because a migration may be in an image that another unit builds.
+        """
+        versions, source = self._versions, self._commit
+        if base is None or versions.version(self._name_at(unit, base), base) != versions.version(unit, source):
+            return True
+        if self._workspace.objects.resolve(recorded) is None:  # a snapshot that only the state repository has
+            return False
+        name = self._name_at(unit, recorded)
+        units, commits = versions.with_producers(name, recorded), (base, recorded, source)
+        if not units:  # The recorded version cannot be read, so nothing shows that the source has it.
+            return False
+        if any(versions.has_undeclared_inputs(each, recorded) for each in units):
+            return not missing_changes(*map(versions.whole_tree, commits))
+        if missing_changes(*(versions.version(self._name_at(unit, commit), commit) for commit in commits)):
+            return False
+        producers = units - {name}
+        return not any(missing_changes(*(versions.version(each, commit) for commit in commits)) for each in producers)
+
+    def _name_at(self, unit: str, commit: str) -> str:
+        """Return the name that a unit of the source has in a commit."""
+        document = self._ledger.desired_of(unit)
+        if document is None:
+            return unit
+        return name_among(document, self._versions.units_at(commit)) or unit
+
+    def _has_removed(self, document: DesiredUnit, base: str | None) -> bool:
+        """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
+        return self._changes_ownership(document.unit, (document.unit.name, *former_names(document)), base)
+
+    def _changes_ownership(self, unit: UnitIdentity, names: tuple[str, ...], base: str | None) -> bool:
+        history = DeclarationHistory(self._workspace, self._environment)
+        return history.changes_ownership(unit, frozenset(names), self._commit, self._tip or self._commit, base)

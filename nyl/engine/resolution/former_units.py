@@ -1,0 +1,103 @@
+"""Find the records of units that the source commit still declares, although a later commit released or moved them.
+
+Otherwise a hotfix or a rollback would take such a unit for a new one, and run it.
+"""
+
+from collections.abc import Collection, Iterator
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import REASON, Sentence, command
+from nyl.engine.model.stops import Cause
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.resolution.forks import Forks
+from nyl.engine.resolution.producers import ForeignProducers, Unavailable
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.decision import Decision, DecisionStatus, blocked
+from nyl.engine.rules.former_units import former_units, without_recorded
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import mark_active
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import FormerUnit
+from nyl.state.model.snapshot import Renaming
+from nyl.state.store import StateStore
+
+
+def recall_former_units(
+    prepared: PreparedEnvironment,
+    ledger: Ledger,
+    store: StateStore,
+    forks: Forks,
+    foreign: ForeignProducers,
+    reapplied: Collection[str],
+) -> dict[str, Resolution]:
+    """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
+    resolutions = {}
+    for name, former in _declared(prepared, ledger, forks):
+        if former.moved_to is not None:
+            resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
+            continue
+        try:
+            _restore(ledger, store, name, former)
+        except NylError as error:
+            why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
+            resolutions[name] = _unrecorded(prepared.name, name, why)
+    return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
+
+
+def _declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
+    """Yield the former units that the source declares without having added them again, by their names in it."""
+    taken = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
+    taken.update(ledger.takeover.pending, ledger.dropped)
+    for former in reversed(without_recorded(former_units(ledger.snapshot), ledger.recorded)):
+        kind = (former.unit.api_version, former.unit.kind)
+        names = (name for name in former.names if prepared.kinds.get(name) == kind and name not in taken)
+        name = next(names, None)
+        if name is not None and not forks.adds_again(former):
+            taken.add(name)
+            yield name, former
+
+
+def _restore(ledger: Ledger, store: StateStore, name: str, former: FormerUnit) -> None:
+    desired, observed, stored = str(former.desired_commit), str(former.observed_commit), former.unit.name
+    store.access.fetch_earlier((desired, observed))
+    state = store.access.snapshot_at(desired, observed, f"at commit {desired}")
+    receipt = state.observed[stored].receipt
+    assert receipt is not None
+    artifacts = {artifact: ledger.stored_artifact(state, stored, artifact) for artifact in receipt.artifacts}
+    if name != stored:
+        state = Renaming(state.environment, {stored: name}).snapshot(state)
+    ledger.restore(mark_active(state.desired[name]), Checkpoint(state.observed[name], artifacts))
+
+
+def _resolve_moved(
+    environment: str, name: str, former: FormerUnit, forks: Forks, foreign: ForeignProducers
+) -> Resolution:
+    """Skip a moved unit. Its record stays where it is, so that this environment can never tear it down."""
+    found = foreign.moved(former)
+    if found is None:
+        return _unrecorded(environment, name, f"it was moved to {former.moved_to}, which no longer records it")
+    address, producer = found
+    moved = f"it was moved to {address.environment}"
+    if forks.is_older(name, former.removed_at) is False:
+        fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"
+        return _blocked(environment, name, f"{moved}, and the source commit changes it", fix)
+    if isinstance(producer, Unavailable):
+        fix = producer.fix or Sentence("run ", command("reconcile", str(address.environment)), " until it is current")
+        return _blocked(environment, name, f"{moved}, and {producer.reason}", fix)
+    message = f"unit {name} does not run in {environment}, because {moved}; its consumers read {address}"
+    warning = Diagnostic(Code.UNIT_MOVED, message, "no action is needed", Severity.WARNING, environment, name)
+    decision = Decision(DecisionStatus.CURRENT, f"moved to {address.environment}")
+    return Resolution(decision, producer.receipt.execution_key, warnings=(warning,), moved=producer)
+
+
+def _unrecorded(environment: str, name: str, why: str) -> Resolution:
+    run = command("reconcile", environment, unit=name, reapply=True, reason=REASON)
+    fix = Sentence(f"deploy a commit that does not declare {name}; or, to run it as a new unit, run ", run)
+    return _blocked(environment, name, why, fix)
+
+
+def _blocked(environment: str, name: str, why: str, fix: str) -> Resolution:
+    message = f"unit {name} is blocked: {why}"
+    warning = Diagnostic(Code.DEPENDENCY_UNAVAILABLE, message, fix, Severity.WARNING, environment, name)
+    return Resolution(blocked(Cause.ERROR, why), warnings=(warning,))

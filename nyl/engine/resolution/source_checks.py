@@ -1,0 +1,469 @@
+"""Prevent unintended rollbacks by comparing the source commit with the deployed commits.
+
+`spec.source` is checked separately. It is read from the working tree, so the history of the commit that it selects does
+not show that a newer commit has replaced the field.
+"""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from functools import cache, cached_property
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.sources import confirm_reachable, newer_tips
+from nyl.engine.prepare.states import ci_run
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.dead_runs import importable_runs
+from nyl.engine.rules.ancestry import Follows, find_rollback
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.takeover import sort_runs
+from nyl.git.history import (
+    fetch_merge_base,
+    is_known_ancestor,
+    last_change,
+    parse_commit,
+    precedes,
+    search_history,
+    was_on_branch,
+)
+from nyl.git.local_refs import is_checked_out_by_tag, tags_at
+from nyl.git.partial_clones import fetch_trees
+from nyl.git.shallow import boundary
+from nyl.git.worktree.status import base_of
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.commit_message import OPERATION
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState
+from nyl.state.model.snapshot import RunRef, StateSnapshot, former_names
+from nyl.state.store import StateStore
+
+_OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
+
+
+class CheckoutSource(Struct, frozen=True):
+    """An environment's `spec.source` in the checkout. `promoted` maps each promotion path to its commit."""
+
+    workspace: Workspace
+    remote: SourceRemote
+    environment: str
+    declared: EnvironmentSource
+    promoted: Mapping[str, str]
+
+    def replacements(self, as_of: str | None) -> Iterator[tuple[str, str, str | None]]:
+        """Yield the ref, tip and pinned commit of each branch that changed the field, unless the checkout did too."""
+        head = self.workspace.head
+        if head is None:
+            return
+        for ref in filter(None, (self.remote.default_pattern, self.remote.checkout_branch)):
+            for tip in self.remote.current_tips(ref, as_of=as_of):
+                if tip == head:
+                    return
+                newer = self._declared_at(tip)
+                if newer is None or newer == self.declared:
+                    continue
+                if self._declared_at(fetch_merge_base(self.remote.refs, head, tip) or head) == self.declared:
+                    yield ref, tip, self._pin(newer)
+
+    def is_pinned_upstream(self, commit: str) -> bool:
+        """Return whether the default branch pins a commit, as far as that is known without a round trip."""
+        tips = set(self.remote.fetched_tips(["HEAD"])) - {self.workspace.head}
+        return any(source and self._pin(source) == commit for source in map(self._declared_at, tips))
+
+    def _pin(self, source: EnvironmentSource) -> str | None:
+        return self.promoted.get(source.promotion_path) if source.promotion_path else source.commit
+
+    def _declared_at(self, commit: str) -> EnvironmentSource | None:
+        with suppress(NylError):
+            for environment in self.workspace.environments_at(commit):
+                if environment.name == self.environment:
+                    return environment.source
+        return None
+
+
+class Deployed:
+    """A deployed source commit. `desired` is the state commit that records it; None for an interrupted run."""
+
+    def __init__(self, commit: str, store: StateStore, desired: str | None) -> None:
+        self.commit = commit
+        self._access = store.access
+        self.desired = desired
+
+    def resolve_snapshot(self, *, fetch: bool = False) -> None:
+        """Replace a snapshot with its base commit. Snapshots are in the state's history, which may need a `fetch`."""
+        repository = self._access.repository
+        if fetch and repository.is_shallow and repository.resolve(self.commit) is None:
+            self._access.remote.fetch_commits([self.commit], 1)
+        if not repository.would_fetch_history(self.commit):
+            self.commit = base_of(repository.git("cat-file", "commit", self.commit).stdout) or self.commit
+
+    @property
+    def may_be_override(self) -> bool:
+        """Whether --source may have selected it. A run ref does not record that. May fetch the state's history."""
+        if self.desired is None:
+            return True
+        transition = last_change(self._access.remote, self.desired, self._access.paths.environment)
+        message = self._access.message(transition) if transition else ""
+        # `nyl recover` records an interrupted run's commit, which is no better known after the import.
+        return _OVERRIDE.search(message) is not None or f"{OPERATION}: recover" in message.splitlines()
+
+
+def check_source(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Check a run's source commit against the state and the remote. Call it after reading the state.
+
+    Raises NYL-SOURCE-UNREACHABLE and NYL-SOURCE-SUPERSEDED. Returns a warning for each deployed commit that is
+    unavailable, so that it cannot be compared, and one if the run undoes a hotfix.
+    """
+    environment, source = prepared.environment, prepared.source
+    workspace.watched_refs.states.update((snapshot.desired_commit, _read_at(snapshot)))
+    confirm_reachable(workspace, environment)
+    if environment.is_preview:
+        from nyl.engine.prepare.previews import check_unchanged
+
+        check_unchanged(environment, snapshot)
+        return ()
+    commit = source.snapshot.base if source.snapshot else source.commit
+    # The user chose an override or a promotion on purpose, even if it goes back. A proposal is not deployed.
+    if commit is None or source.override is not None or source.is_proposal:
+        return ()
+    if environment.source.promotion_path:
+        return _replaced_override(workspace, prepared, store, snapshot)
+    remote, declared = SourceRemote(workspace), EnvironmentSource() if source.snapshot else environment.source
+    promoted = {path: record.source_commit for path, record in snapshot.promotions.items()}
+    field = CheckoutSource(workspace, remote, environment.name, declared, promoted)
+    warnings = {}
+    for deployed in _deployed_commits(workspace, store, snapshot, source.commit):
+        comparison = _Comparison(workspace, remote, environment, field, commit, deployed)
+        comparison.check_field()
+        # A pin may go back on purpose, and `check_field` has rejected an outdated one.
+        if declared.commit is not None or comparison.contains_deployed:
+            continue
+        # A tip that changes nothing cannot roll back, so it is not worth fetching the deployed commit's history.
+        if not (deployed.desired and comparison.is_tip_without_history and _declares_recorded(prepared, snapshot)):
+            comparison.check_history()
+        if comparison.warning is not None:
+            warnings[deployed.commit] = comparison.warning
+    return (*warnings.values(), *_replaced_override(workspace, prepared, store, snapshot))
+
+
+def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> str | None:
+    """Return the tip of the source commit's branch if the commit is behind it, and fetch the tip's files.
+
+    Call it after `check_source`. Only an implicit source commit has a branch, and a checkout at a pushed tag has none.
+    Raises NYL-REMOTE-UNAVAILABLE.
+    """
+    environment, source = prepared.environment, prepared.source
+    is_explicit = source.override is not None or source.is_proposal or source.snapshot is not None
+    is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
+    if is_explicit or is_pinned:
+        return None
+    remote = SourceRemote(workspace)
+    if not environment.allow_unprotected_source:
+        tip = next(iter(newer_tips(remote, environment, source.commit, _read_at(snapshot))), None)
+    elif environment.source.revision is None and ci_run(workspace.environ):
+        # A person may deploy any commit here, but a late job must not deploy one that its branch has reverted.
+        tip = _checkout_branch_tip(remote, source.commit, _read_at(snapshot))
+    else:
+        tip = None
+    if tip is None:
+        return None
+    # Checked last, because listing the tags takes a round trip.
+    if environment.source.revision is None and _is_tag_checkout(workspace, remote, source.commit):
+        return None
+    if not workspace.is_local:
+        fetch_trees(workspace.repository, [tip])
+    return tip
+
+
+def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
+    """Return the environment's record at the last imported reconcile's commit, or None if unchanged."""
+    record, commits = ledger.snapshot.environment_record, _source_commits(ledger.takeover.runs)
+    if record is None or not commits or commits[-1] == record.source_commit:
+        return None
+    return replace(record, source_commit=commits[-1])
+
+
+def _checkout_branch_tip(remote: SourceRemote, commit: str, as_of: str | None) -> str | None:
+    """Return the tip of the checkout's branch if it is ahead of the commit."""
+    branch = remote.checkout_branch
+    tips = remote.current_tips(branch, as_of=as_of) if branch else ()
+    ahead = (tip for tip in tips if tip != commit and precedes(remote.repository, remote.refs, commit, tip, ()))
+    return next(ahead, None)
+
+
+def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) -> bool:
+    """Return whether the checkout is detached at a pushed tag, and does not belong to a branch's CI job."""
+    if remote.checkout_branch is not None:
+        return False
+    repository = workspace.repository
+    # GITHUB_REF is the workflow's trigger. A workflow that was started on a branch can still check out a tag.
+    if workspace.environ.get("GITHUB_REF", "").startswith("refs/heads/") and not is_checked_out_by_tag(repository):
+        return False
+    # The Git plugin of Jenkins sets `origin/BRANCH` or `origin/tags/TAG`.
+    jenkins_ref = workspace.environ.get("GIT_BRANCH", "")
+    if jenkins_ref.startswith("origin/") and not jenkins_ref.startswith("origin/tags/"):
+        return False
+    if remote.is_embedded:  # Offline, a pushed tag cannot be distinguished from a local one.
+        return bool(tags_at(repository, commit))
+    return commit in remote.matching_tips(["refs/tags/*"]).values()
+
+
+def _replaced_override(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Warn about the units that lose changes which were deployed with --source, such as a hotfix."""
+    record, commit, name = snapshot.environment_record, prepared.source.commit, prepared.name
+    if record is None or record.source_commit == commit or not _is_override(prepared, store, snapshot):
+        return ()
+    remote = SourceRemote(workspace)
+    is_kept = cache(lambda deployed: precedes(workspace.repository, remote.refs, deployed, commit, ()))
+    if is_kept(record.source_commit):
+        return ()
+    units = [
+        text
+        for unit in record.ownership
+        if (desired := snapshot.desired.get(unit))
+        and (text := _going_back(prepared, desired, record.ownership))
+        and not is_kept(desired.source_commit)
+    ]
+    if not units:
+        return ()
+    hotfix, path = record.source_commit[:12], prepared.environment.source.promotion_path
+    keep = Sentence("merge it and run ", command("promote", path=path)) if path else "merge it"
+    return (
+        Diagnostic(
+            Code.SOURCE_OVERRIDE_ENDED,
+            f"{name} returns from commit {hotfix}, which was deployed with --source, to {commit[:12]}. "
+            f"These units go back: {', '.join(units)}.",
+            Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix)),
+            Severity.WARNING,
+            name,
+        ),
+    )
+
+
+def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: Collection[str]) -> str | None:
+    """Name a recorded unit that the source commit changes or removes. A rename alone loses nothing."""
+    name = desired.unit.name
+    if name in prepared.units:
+        return None if _declares(prepared, desired) else name
+    known = {name, *former_names(desired)}
+    for new, unit in prepared.units.items():
+        if new not in recorded and not known.isdisjoint((new, *unit.rendered.former_names)):
+            has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
+            has_same_files = desired.inputs.files == prepared.inputs[new].record.files
+            return None if has_same_spec and has_same_files else f"{name} (renamed to {new})"
+    return f"{name} (leaves)"
+
+
+def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
+    """Return whether --source selected the deployed commit, as far as that is known without a round trip."""
+    promotion, record, access = prepared.source.promotion, snapshot.environment_record, store.access
+    if promotion and record and promotion.sequence <= (record.applied_promotion_sequence or 0):
+        return True
+    path = f":(top,literal){access.paths.environment}"
+    message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", path).stdout
+    return _OVERRIDE.search(message.decode(errors="replace")) is not None
+
+
+def _declares(prepared: PreparedEnvironment, desired: DesiredUnit) -> bool:
+    """Return whether the source commit declares a unit with its recorded spec and files."""
+    unit = prepared.units.get(desired.unit.name)
+    if unit is None or desired.spec != unit.rendered.spec:
+        return False
+    return desired.inputs.files == prepared.inputs[unit.name].record.files
+
+
+def _read_at(snapshot: StateSnapshot) -> str:
+    """Return the commit that dates a read of the state. A run without changes moves only the lease."""
+    return snapshot.lease_commit or snapshot.desired_commit
+
+
+def _deployed_commits(
+    workspace: Workspace, store: StateStore, snapshot: StateSnapshot, current: str
+) -> Iterator[Deployed]:
+    """Yield the commits of the last change and interrupted runs, except `current`. A snapshot counts as its base."""
+    # An interrupted run may have deployed a newer commit than the one that the state records.
+    runs = _source_commits(importable_runs(snapshot, workspace.clock.now()))
+    recorded: dict[str, str | None] = dict.fromkeys(runs)
+    if snapshot.environment_record is not None:
+        recorded[snapshot.environment_record.source_commit] = snapshot.desired_commit
+    for commit, desired in recorded.items():
+        if commit and commit != current:
+            deployed = Deployed(commit, store, desired)
+            deployed.resolve_snapshot()
+            yield deployed
+
+
+def _source_commits(runs: Mapping[str, RunRef]) -> list[str]:
+    """Return the source commits of the reconciles among these runs, oldest first."""
+    return [runs[run].record.source_commit for run in sort_runs(runs) if runs[run].record.operation == "reconcile"]
+
+
+class _Comparison(Struct, dict=True):
+    """The `History` of a source commit and a deployed commit, fetched as the rules ask for it."""
+
+    workspace: Workspace
+    remote: SourceRemote
+    environment: Environment
+    field: CheckoutSource
+    commit: str
+    deployed: Deployed
+    warning: Diagnostic | None = None
+
+    def check_field(self) -> None:
+        """Reject a `source` field that a newer commit has replaced, if it would go back or undo a newer pin."""
+        declared, deployed = self.field.declared, self.deployed
+        may_differ = declared.commit or (declared.revision and not self.contains_deployed)
+        if deployed.commit == self.commit or not (may_differ or self.field.is_pinned_upstream(deployed.commit)):
+            return
+        for ref, tip, pin in self.field.replacements(deployed.desired):
+            if pin == deployed.commit or self.is_older:
+                relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
+                raise self._superseded(relation, self.remote.update_step(ref, tip))
+
+    def check_history(self) -> None:
+        """Raise NYL-SOURCE-SUPERSEDED if the source commit would roll back the deployed one."""
+        if self.workspace.is_local and self._follows is Follows.ANY_CHECKOUT and self.is_older is None:
+            return  # Offline, a checkout that seems up to date still gets the warning.
+        if rollback := find_rollback(self._follows, self):
+            raise self._superseded(rollback, self._next_step())
+
+    @cached_property
+    def contains_deployed(self) -> bool:
+        """Whether the local history shows that the source commit contains the deployed commit."""
+        parents = parse_commit(self.commit, self.workspace.objects.read(self.commit)).parents
+        return self.deployed.commit in parents or self._contains(self.deployed.commit)
+
+    @property
+    def is_tip_without_history(self) -> bool:
+        """Whether the source commit is a remote tip, and comparing it with the deployed commit would need a fetch."""
+        workspace, other = self.workspace, self.deployed.commit
+        is_cut_off = other in boundary(workspace.repository) or workspace.objects.resolve(other) is None
+        return is_cut_off and workspace.watched_refs.is_tip(self.commit)
+
+    @cached_property
+    def is_older(self) -> bool | None:
+        recorded, name = self.deployed.commit, self.environment.name
+        is_older = self._precedes(recorded)
+        if not self._contains(recorded):
+            self.deployed.resolve_snapshot(fetch=True)
+        # The deployed commit was a worktree snapshot, so compare with its base.
+        if self.deployed.commit != recorded:
+            is_older = self.deployed.commit != self.commit and self._precedes(self.deployed.commit)
+        if is_older is None:
+            self.warning = Diagnostic(
+                Code.SOURCE_MISSING,
+                f"Cannot check for a rollback: {name} was reconciled at commit {self.deployed.commit}, whose history "
+                f"was not found in {self.remote.description}.",
+                Sentence(f"if {self.commit} is outdated, run `git pull`, then ", command("reconcile", name)),
+                Severity.WARNING,
+                name,
+            )
+        return is_older
+
+    @property
+    def is_unpulled(self) -> bool:
+        return self.workspace.is_local and not self.workspace.repository.is_shallow and self.is_older is None
+
+    @property
+    def may_be_override(self) -> bool:
+        return self.deployed.may_be_override
+
+    @property
+    def is_on_branch(self) -> bool:
+        return self.remote.checkout_branch is not None or self.remote.is_branch_tip(self.commit, self.deployed.desired)
+
+    @property
+    def is_detached_outside_ci(self) -> bool:
+        return ci_run(self.workspace.environ) is None and self.remote.checkout_branch is None
+
+    @property
+    def lacks_deployed_commits(self) -> bool:
+        if not self._tips or self.is_older is None or self._contains(self.deployed.commit):
+            return False
+        if self._follows is Follows.ANY_CHECKOUT and self.remote.checkout_branch is None and not self.is_older:
+            return False  # The default branch was only a guess, and this commit is on another one.
+        return any(map(self._lacks_deployed_commits_of, self._tips))
+
+    def _lacks_deployed_commits_of(self, tip: str) -> bool:
+        shared = fetch_merge_base(self.remote.refs, tip, self.deployed.commit)
+        if shared is None or search_history(self.remote.refs, shared, [self.commit]):
+            return False
+        # An unpushed commit may have amended or rebased them on purpose.
+        may_be_unpushed = self._follows is Follows.ANY_CHECKOUT or self.workspace.is_local
+        is_rewrite = may_be_unpushed and not self._precedes(tip) and not self.is_older
+        return not (is_rewrite and was_on_branch(self.workspace.repository, shared, self._tips[tip]))
+
+    @property
+    def _follows(self) -> Follows:
+        if self.field.declared.revision is not None:
+            return Follows.REVISION
+        return Follows.ANY_CHECKOUT if self.environment.allow_unprotected_source else Follows.PROTECTED_CHECKOUT
+
+    @cached_property
+    def _tips(self) -> dict[str, str]:
+        """The tips of the source commit's branch that it does not contain, with their refs."""
+        remote, as_of, revision = self.remote, self.deployed.desired, self.field.declared.revision
+        tips = dict.fromkeys(remote.revision_tips(revision, as_of)[:1], revision) if revision else {}
+        if self._follows is Follows.PROTECTED_CHECKOUT:
+            tips = newer_tips(remote, self.environment, self.commit, as_of)
+        if self._follows is Follows.ANY_CHECKOUT or (self.workspace.is_local and not revision):
+            branch = remote.checkout_branch or remote.default_pattern
+            tips |= dict.fromkeys(remote.current_tips(branch, as_of=as_of), branch)
+        return {tip: ref for tip, ref in tips.items() if not self._contains(tip)}
+
+    def _contains(self, other: str) -> bool:
+        return is_known_ancestor(self.workspace.repository, other, self.commit)
+
+    def _precedes(self, other: str) -> bool | None:
+        return precedes(self.workspace.repository, self.remote.refs, self.commit, other, ())
+
+    def _next_step(self) -> str:
+        if self._follows is Follows.REVISION:
+            return "try again"
+        if _is_tag_checkout(self.workspace, self.remote, self.commit):
+            return f"check out a tag that contains {self.deployed.commit} and try again"
+        for tip, ref in self._tips.items():
+            return self.remote.update_step(ref, tip)
+        if self.workspace.is_local:
+            return "run `git pull` and try again"
+        return f"run `git merge {self.deployed.commit}`, push and try again"
+
+    def _superseded(self, relation: str, step: str) -> NylError:
+        name = self.environment.name
+        return NylError(
+            Code.SOURCE_SUPERSEDED,
+            f"Source commit {self.commit} {relation} {self.deployed.commit}, at which {name} was already reconciled.",
+            Sentence(
+                step,
+                " (in CI, run the newest commit's job); to roll back on purpose, run ",
+                command("reconcile", name, source=self.commit),
+            ),
+            environment=name,
+            location=self.environment.location,
+        )
+
+
+def _declares_recorded(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
+    """Return whether the source commit provably declares what the state records, and need not be recorded itself."""
+    record = snapshot.environment_record
+    if record is None or prepared.can_settle or record.document != prepared.environment.document:
+        return False
+    return set(record.ownership) == prepared.units.keys() and all(
+        (desired := snapshot.desired.get(name)) is not None
+        and desired.lifecycle is LifecycleState.ACTIVE
+        and (desired.unit.api_version, desired.unit.kind) == (unit.rendered.api_version, unit.rendered.kind)
+        and _declares(prepared, desired)
+        # A fingerprint or completion reads further inputs when the unit is resolved.
+        and desired.inputs.fingerprint is None
+        and not hasattr(unit.driver, "complete")
+        for name, unit in prepared.units.items()
+    )

@@ -1,0 +1,1 @@
+"""Read Terragrunt configurations without running Terragrunt."""

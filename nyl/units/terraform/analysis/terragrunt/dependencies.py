@@ -1,0 +1,47 @@
+"""List the directories that a Terragrunt unit depends on, without running Terragrunt."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Location
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.configuration import RootVariables
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
+
+
+class Link(Struct, frozen=True):
+    """A dependency that may be enabled."""
+
+    name: str
+    """How messages refer to it."""
+    location: Location
+    directory: str | None
+    """From the repository root. None if only Terragrunt can determine it."""
+
+
+class Links(Struct, frozen=True):
+    """A unit's dependencies."""
+
+    found: tuple[Link, ...]
+    submodules: frozenset[str]
+    """The submodules that the configuration reads. Their files may declare more dependencies."""
+
+
+def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Links:
+    """Read the `dependency` and `dependencies` blocks of the unit in a resolved directory."""
+    config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+    found = [
+        Link(f"dependency {each.name}" if each.name else "an entry of `dependencies`", each.location, each.directory)
+        for each in config.dependencies
+        if each.is_enabled and each.directory != directory
+    ]
+    for path in (config.path, *config.includes):
+        if path.endswith(".json") and _may_have_dependencies(tree.read(path) or b""):
+            found.append(Link("a dependency in this JSON file", Location(path), None))
+    return Links(tuple(dict.fromkeys(found)), frozenset(config.reads.required.intersection(tree.entries.submodules)))
+
+
+def _may_have_dependencies(json_text: bytes) -> bool:
+    return any(key in json_text for key in (b'"dependency"', b'"dependencies"', b'"include"'))

@@ -1,0 +1,108 @@
+"""Find the files that a Terragrunt unit reads: its configuration, the files that it refers to, and its module."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from nyl.core.diagnostics import Diagnostic, Location
+from nyl.units.inputs import DeclaredSource, DiscoveredInputs
+from nyl.units.terraform.analysis.configuration import RootVariables, version_files
+from nyl.units.terraform.analysis.file_reads import FileReads
+from nyl.units.terraform.analysis.input_discovery import discover_inputs
+from nyl.units.terraform.analysis.scan import can_move, path_warnings, untracked_warning
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
+from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
+from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
+from nyl.units.terraform.analysis.values import ANY, CLONE
+
+_LOCAL_CALL = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)
+_DATA_SOURCE = re.compile(r'^\s*data\s+"', re.MULTILINE)
+
+
+def discover_terragrunt_inputs(
+    spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
+) -> DiscoveredInputs:
+    """Analyze the Terragrunt unit in `source`, and its module if that is in the same repository."""
+    tree = source.tree
+    directory = tree.resolve(source.locate(spec["source"]["path"])).path
+    if directory is None:
+        return DiscoveredInputs()
+    config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+    config.add_mentioned_files()
+    reads, location = config.reads, Location(config.path)
+    # Terragrunt copies the unit's files into the module, even if `spec.files` omits them.
+    copied = (path for path in tree.files(directory, recursive=False) if not path.endswith(".md"))
+    for path in (*copied, *version_files(tree, directory, program), *version_files(tree, directory, "terragrunt")):
+        reads.add(path)
+    found: list[DiscoveredInputs] = []
+    calls = _added_calls(config)
+    others = FileReads(tree, directory, program)  # a call may refer to a generated directory, so this reports nothing
+    for path in config.sources:
+        if path.startswith(ANY):
+            reads.unbounded.add(location)
+        elif path.startswith(CLONE):
+            for module in reads.modules("", f"./{path[2:]}", location):
+                own = discover_inputs(_module_spec(spec, module.directory), program, source, project)
+                called = (each for call in calls for each in others.modules(module.directory, call, location))
+                added = (each.directory for each in called if not own.required.issuperset(each.files))
+                found += [own, *(discover_inputs(_module_spec(spec, each), program, source, project) for each in added)]
+    if config.setting("terraform", "source") is None:  # `generate` blocks may write the whole module
+        reads.missing_modules.clear()
+    warnings = {*_warnings(config, spec), *(warning for each in found for warning in each.warnings)}
+    return DiscoveredInputs(
+        frozenset(reads.required).union(*(each.required for each in found)),
+        frozenset(reads.possible).union(*(each.possible for each in found)),
+        warnings=tuple(sorted(warnings, key=lambda warning: (str(warning.location), warning.message))),
+        has_outside_inputs=_has_outside_inputs(config) or any(each.has_outside_inputs for each in found),
+        exclusion=find_exclusion(config),
+    )
+
+
+def _has_outside_inputs(config: TerragruntConfig) -> bool:
+    """Return whether the configuration runs a command, reads outputs or data sources, or has an unpinned module."""
+    reads_outputs = any(each.name and each.is_enabled for each in config.dependencies)
+    generates_data = any(map(_DATA_SOURCE.search, _generated_texts(config)))
+    return bool(config.commands) or reads_outputs or generates_data or _has_moving_source(config)
+
+
+def _has_moving_source(config: TerragruntConfig) -> bool:
+    return any(can_move(source, "") for source in config.sources if not source.startswith(CLONE))
+
+
+def _generated_texts(config: TerragruntConfig) -> Iterator[str]:
+    return (text for _, get in config.blocks("generate") for text in strings(get("contents")))
+
+
+def _added_calls(config: TerragruntConfig) -> set[str]:
+    """Return the local `source` of each `module` block in the text that Terragrunt may generate or copy."""
+
+    def sources(content: bytes) -> list[str]:
+        return _LOCAL_CALL.findall(content.decode(errors="replace"))
+
+    paths = (path for path in config.reads.required if re.search(r"\.(tf|tofu|tpl|tmpl)", path))
+    files = config.reads.tree.parse("terragrunt-module-calls/1", paths, sources)
+    return {call for calls in (*files.values(), *map(_LOCAL_CALL.findall, _generated_texts(config))) for call in calls}
+
+
+def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
+    """Describe the module as a root module whose variables Terragrunt may set to any value."""
+    return {**spec, "source": {"path": f"/{directory}"}, "env": {"optional": ["TF_*"]}}
+
+
+def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
+    yield from path_warnings(config.reads, lists_data="files" in spec)
+    if "files" not in spec:
+        for location in config.syntax_errors:
+            yield untracked_warning(location, "The file cannot be parsed, so its inputs are unknown.", "fix the syntax")
+        fix = "list the unit's directory and the other files that it reads in `spec.files`"
+        first_calls = {location.file: location for location in sorted(config.commands, reverse=True)}
+        for location in first_calls.values():
+            yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
+        for location in config.unread - config.reads.unbounded - config.syntax_errors:
+            yield untracked_warning(location, "nyl cannot determine which files this configuration reads.", fix)
+    for name in passed_state_variables(config, spec):
+        problem = f"{name} selects the state, but the unit does not run again when it changes."
+        yield untracked_warning(Location(config.path), problem, SET_VALUE)
+    if _has_moving_source(config):
+        problem = "The unit does not run again when its unpinned `source` changes."
+        yield untracked_warning(Location(config.path), problem, "set `?ref=` to a commit id or version tag")

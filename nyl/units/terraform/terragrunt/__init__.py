@@ -1,0 +1,1 @@
+"""Run Terraform units through Terragrunt."""

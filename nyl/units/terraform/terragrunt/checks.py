@@ -1,0 +1,196 @@
+"""Check a Terragrunt unit's configuration in its checkout: its settings and withheld variables."""
+
+import os
+import posixpath
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from nyl.core.diagnostics import Location
+from nyl.units.driver import ExecutionContext
+from nyl.units.source_tree import ResolvedPath, SourceTree
+from nyl.units.terraform.analysis.file_reads import SYMLINK
+from nyl.units.terraform.analysis.terragrunt.config import CHECKOUT_NAME, TerragruntConfig, strings
+from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, generated_backends, state_variables
+from nyl.units.terraform.analysis.values import ANY, CLONE, Value, elements, is_known, options
+from nyl.units.terraform.inputs import SOURCE
+from nyl.units.withheld import STOPPING, Start, Withheld, options_in
+
+SAME_WORKSPACE = "list `init`, `plan` and `apply` in the `commands` of the `extra_arguments` that set TF_WORKSPACE"
+_UNSUPPORTED_FIELDS = ("backend", "backendFiles", "backendType", "workspace")
+_FILE_SETTING = re.compile(r"file|cert|credentials|_path$|encryption_key")
+"""The backend settings that refer to a file to read, and so do not select the state."""
+_SELECTING = {
+    "selects the module": ("TG_SOURCE", "TG_SOURCE_MAP", "TERRAGRUNT_SOURCE", "TERRAGRUNT_SOURCE_MAP"),
+    "sets feature flags": ("TG_FEATURE", "TERRAGRUNT_FEATURE"),
+    "selects the credentials": (
+        *("TG_IAM_ASSUME_ROLE", "TG_AUTH_PROVIDER_CMD", "TERRAGRUNT_IAM_ROLE", "TERRAGRUNT_AUTH_PROVIDER_CMD"),
+    ),
+}
+
+
+def checkout_root(context: ExecutionContext) -> Path:
+    """Return the root of the repository that contains the unit."""
+    return context.located("/", SOURCE).resolve()
+
+
+def read_config(spec: Mapping[str, Any], context: ExecutionContext) -> TerragruntConfig:
+    """Read the configuration with the environment variables that Terragrunt receives."""
+    root = checkout_root(context)
+    directory = os.path.relpath(context.located(spec["source"]["path"], SOURCE).resolve(), root)
+    return TerragruntConfig(
+        _CheckoutTree(root), "" if directory == "." else directory, context.variables.get
+    ).evaluate()
+
+
+def spec_problems(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield each field that conflicts with `spec.terragrunt`, as a problem and its fix."""
+    for field in filter(spec.__contains__, _UNSUPPORTED_FIELDS):
+        yield f"`spec.{field}` cannot be used with `spec.terragrunt`", "remove it, because Terragrunt selects the state"
+    if spec.get("checkout") == "files":
+        yield "Terragrunt needs the whole repository", "remove `spec.checkout`"
+
+
+def config_problems(config: TerragruntConfig, program: str) -> Iterator[tuple[str, str]]:
+    """Yield each setting with which nyl would apply something else than `terragrunt apply`, and its fix."""
+    binary = configured_program(config)
+    if binary not in (None, program):
+        yield f"`terraform_binary` is {binary}, but the unit's kind runs {program}", "change one of them"
+    for location, subject in _checkout_uses(config):
+        problem = f"{subject} ({location}) depends on the name or location of the repository's directory"
+        yield problem, "write the current value as a literal, because nyl runs in a temporary checkout"
+    selecting: set[str] = set()
+    for location, get in config.blocks("terraform", "extra_arguments"):
+        commands, arguments = set(strings(get("commands"))), options_in(" ".join(strings(get("arguments"))))
+        names = _variable_names(get("env_vars"))
+        has_files = get("required_var_files") or get("optional_var_files")
+        has_variables = has_files or any(name.startswith("TF_VAR_") for name in names)
+        if is_apply_only(commands) and (has_variables or arguments.keys() & STOPPING):
+            problem = f"the `extra_arguments` at {location} have no effect on the saved plan that nyl applies"
+            yield problem, "add `plan` to their `commands`"
+        if "TF_WORKSPACE" in names:
+            selecting |= commands
+    if ANY not in selecting and 0 < len(selecting & {"init", "plan", "apply"}) < 3:
+        yield "`init`, `plan` and `apply` use different workspaces", SAME_WORKSPACE
+
+
+def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
+    def has_name(value: Value) -> bool:
+        return any(CHECKOUT_NAME in text for text in strings(value))
+
+    for name in ("remote_state", "generate"):  # written as attributes
+        if has_name(config.setting(name)):
+            yield Location(config.path), f"`{name}`"
+    for location, get in config.blocks("remote_state")[-1:]:
+        kind, settings = get("backend"), get("config")
+        if has_name(settings) or _selects_by_location(kind, elements(settings)):
+            yield location, "`remote_state`"
+    for location, get in config.blocks("generate"):
+        backends = generated_backends(get("contents"))
+        if has_name(get("contents")) or any(_selects_by_location(kind, each.items()) for kind, each in backends):
+            yield location, "the `generate` block"
+    inputs = {key: (location, value) for location, get in config.blocks() for key, value in elements(get("inputs"))}
+    for key, (location, value) in inputs.items():
+        if has_name(value):
+            yield Location(location.file), f"input `{key}`" if is_known(key) else "an input"
+
+
+def _selects_by_location(backend: Value, settings: Iterable[tuple[Value, Value]]) -> bool:
+    """A local state in the checkout has its own error."""
+    texts = ((str(name), text) for name, value in settings for text in options(value) if isinstance(text, str))
+    return any(
+        CLONE in text and not (text.startswith(CLONE) and (backend == "local" or _FILE_SETTING.search(name)))
+        for name, text in texts
+    )
+
+
+def is_apply_only(commands: Collection[str]) -> bool:
+    """Return whether the `commands` of a hook or `extra_arguments` are known to include `apply` but not `plan`."""
+    return "apply" in commands and "plan" not in commands and ANY not in commands
+
+
+def shared_variables(config: TerragruntConfig) -> list[str]:
+    """Return the input variables that `env_vars` sets for `plan` too. A value such as a token can differ each time."""
+    blocks = (get for _, get in config.blocks("terraform", "extra_arguments"))
+    shared = (
+        get for get in blocks if (commands := set(strings(get("commands")))) >= {"plan", "apply"} or ANY in commands
+    )
+    return [name for get in shared for name in _variable_names(get("env_vars")) if name.startswith("TF_VAR_")]
+
+
+def _variable_names(variables: Value) -> list[str]:
+    return [name for name, _ in elements(variables) if is_known(name)]
+
+
+def configured_program(config: TerragruntConfig) -> str | None:
+    """Return `terraform` or `tofu` if `terraform_binary` selects it."""
+    binary = config.setting("terraform_binary")
+    return _program_at(binary) if is_known(binary) else None
+
+
+def program_in_variables(variables: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return the variable that selects Terragrunt's tool, with `terraform` or `tofu`."""
+    name = next(filter(variables.get, ("TG_TF_PATH", "TERRAGRUNT_TFPATH")), "")
+    program = _program_at(variables.get(name, ""))
+    return (name, program) if program else None
+
+
+def _program_at(path: str) -> str | None:
+    match = re.fullmatch(r"(terraform|tofu)[-_\d.]*", posixpath.basename(path))
+    return match[1] if match else None
+
+
+def withheld_by_terragrunt(
+    config: TerragruntConfig, program: str, start: Start, received: Mapping[str, str]
+) -> Iterator[Withheld]:
+    """Yield the variables with which Terragrunt would use another configuration, state, module or tool than nyl."""
+    variable, selected = program_in_variables({**start.runner, **received}) or ("", program)
+    if selected != program:
+        problem = f"{variable} selects {selected}, but the unit's kind runs {program}"
+        kind = "OpenTofu" if selected == "tofu" else "Terraform"
+        yield Withheld(variable, problem, stops=True, alternative=f"declare the unit with `kind: {kind}`")
+    effects = dict.fromkeys(sorted(config.variables | config.dependency_variables()), "is read by `get_env`")
+    effects |= {name: effect for effect, names in _SELECTING.items() for name in names}
+    withheld = [name for name in effects if name in start.runner and name not in received]
+    selecting = state_variables(config, withheld)
+    for name in withheld:
+        if name in selecting:
+            yield Withheld.that(name, "selects the state", stops=True, alternative=SET_VALUE)
+        else:
+            yield Withheld.that(name, effects[name], stops=True)
+    for name in ("TG_CONFIG", "TERRAGRUNT_CONFIG"):
+        if start.runner.get(name, "terragrunt.hcl") != "terragrunt.hcl":
+            problem = f"{name} selects another file, but nyl runs terragrunt.hcl"
+            yield Withheld(name, problem, stops=True, alternative="rename the file to terragrunt.hcl")
+
+
+class _CheckoutTree(SourceTree):
+    """The files of a checkout, as far as evaluating a configuration needs them."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def is_directory(self, path: str) -> bool:
+        return os.path.isdir(self._root / path)  # noqa: PTH112 (Path raises if the name is too long)
+
+    def is_file(self, path: str) -> bool:
+        return os.path.isfile(self._root / path)  # noqa: PTH113
+
+    def mode(self, path: str) -> str | None:
+        return "100644" if self.is_file(path) else None
+
+    def modes(self, directory: str) -> list[tuple[str, str]]:
+        entries = (self._root / directory).rglob("*") if self.is_directory(directory) else ()
+        found = (path for path in entries if path.is_symlink() or path.is_file())
+        return [(str(path.relative_to(self._root)), SYMLINK if path.is_symlink() else "100644") for path in found]
+
+    def submodules_above(self, path: str) -> list[str]:
+        return []
+
+    def resolve(self, path: str) -> ResolvedPath:
+        real = os.path.relpath(os.path.realpath(self._root / path), self._root)
+        return ResolvedPath(None if real.split("/")[0] == ".." else "" if real == "." else real, ())
+
+    def parse(self, namespace: str, paths: Iterable[str], parser: Callable[[bytes], Any]) -> dict[str, Any]:
+        return {path: parser((self._root / path).read_bytes()) for path in paths if self.is_file(path)}

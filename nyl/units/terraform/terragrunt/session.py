@@ -1,0 +1,264 @@
+"""Run a unit's `init`, `plan` and `apply` through Terragrunt.
+
+nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
+that Terragrunt gave it last. They trigger no hooks and read no dependencies.
+"""
+
+import json
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from nyl.core.structs import replace
+from nyl.core.tool_result import ToolResult
+from nyl.git.worktree.scans import remove
+from nyl.units.driver import ExecutionContext, ResolvedUnit
+from nyl.units.inputs import Exclusion
+from nyl.units.outcomes import FailureCategory, NativeCommand
+from nyl.units.terraform.analysis.terragrunt.config import strings
+from nyl.units.terraform.analysis.terragrunt.exclusions import lists_action
+from nyl.units.terraform.analysis.values import ANY
+from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend, read_backend
+from nyl.units.terraform.binary import Binary, TerraformError
+from nyl.units.terraform.terragrunt import relay
+from nyl.units.terraform.terragrunt.binary import find_terragrunt
+from nyl.units.terraform.terragrunt.checks import (
+    SAME_WORKSPACE,
+    checkout_root,
+    config_problems,
+    read_config,
+    shared_variables,
+    spec_problems,
+)
+from nyl.units.terraform.terragrunt.mocks import MockFiles
+from nyl.units.withheld import STOPPING, options_in
+
+_PYTHON = "nyl-python"
+"""A link to the interpreter on PATH, because a shebang cannot contain spaces."""
+_SETTINGS = {
+    **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
+    # A saved plan cannot be applied twice, and nyl manages the provider cache and records the dependencies' outputs.
+    **dict.fromkeys(("TG_NO_AUTO_RETRY", "TG_NO_AUTO_PROVIDER_CACHE_DIR"), "true"),
+    "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
+    **dict.fromkeys(("TG_ALL", "TG_GRAPH", "TG_BACKEND_BOOTSTRAP", "TG_PROVIDER_CACHE", "TG_SOURCE_UPDATE"), "false"),
+    "TG_LOG_CUSTOM_FORMAT": "%msg",
+}
+_NO_MOCKS = "nyl never applies mocks, so apply the dependency first, or move the value from `mock_outputs` to `inputs`"
+_FIND_SETTINGS = {**_SETTINGS, "TG_LOG_LEVEL": "error", "TG_NO_FILTERS_FILE": "true"}
+_EXCLUSION_FIXES = {
+    "apply": "change the block, or run `nyl hold` so that the unit's consumers can run",
+    "destroy": "deploy the unit without the block, or hold it and run `destroy` with `nyl exec`",
+}
+_SUMMARY = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
+"""The start of the text in which Terragrunt repeats the errors."""
+_Run = Callable[[NativeCommand], ToolResult]
+
+
+class TerragruntSession:
+    """The Terragrunt commands of one operation on the unit in `directory`. Raises TerraformError or OSError."""
+
+    def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
+        self._context, self._binary, self._directory = context, binary, directory
+        self._root, self._records = checkout_root(context), context.temporary / "terragrunt"
+        self.config = read_config(unit.spec, context)
+        if not (self._root / self.config.path).is_file():
+            raise TerraformError("the directory in spec.source.path contains no terragrunt.hcl", FailureCategory.START)
+        for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
+            raise TerraformError(f"{problem}; {fix}", FailureCategory.START)
+        self._program = find_terragrunt(context, directory)
+        self.folder = directory
+        """The directory in which Terragrunt last ran the tool."""
+        self.variables: Mapping[str, str] = {}
+        """The environment of that call, with the unit's inputs."""
+        self.var_options: tuple[str, ...] = ()
+        """The variable options of the last plan, including those from `extra_arguments`."""
+        self._is_destroying = False
+        self._is_at_fault = False
+        self._relay = self._records / binary.program
+        # As variables, these would also reach a Terragrunt that a hook or a provisioner runs.
+        paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
+        self._options = [f"--{name}={path}" for name, path in paths.items()]
+        self.mocks = MockFiles(self.config, self._root, context)
+        self._install_relay()
+
+    def run(self, arguments: Sequence[str], variables: Mapping[str, str], run: _Run) -> ToolResult:
+        """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed."""
+        command, *rest = arguments
+        if command == "plan":
+            self._is_destroying = "-destroy" in rest
+        elif command == "apply":  # Terragrunt keeps these, so an input such as `timestamp()` still matches the plan
+            variables = {**variables, **{key: value for key, value in self.variables.items() if key[:7] == "TF_VAR_"}}
+        # A teardown runs the hooks and checks of `destroy`, while the tool applies the saved plan.
+        shown = "destroy" if command == "apply" and self._is_destroying else command
+        workspace = self._workspace
+        checks = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
+        result, call = self._call(run, self._command([shown, *rest], variables, command, **checks))
+        if command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
+            # Mocks are often allowed for `plan` but not for `init`. Terragrunt's automatic `init` can still use them.
+            result, call = self._call(run, self._command(["plan"], variables, None))
+        if result.exit_code is None or result.timed_out or result.cancelled:
+            return result
+        if call is None and result.exit_code == 0:
+            raise _before_any_effect(
+                f"Terragrunt skipped `{shown}`, because of an `exclude` block, `skip` or an ignored error; change "
+                f"{self.config.path}"
+            )
+        if call is not None and call["unplanned"]:
+            raise _before_any_effect(
+                f"`apply` would not use the same variables as the plan, because of {', '.join(call['unplanned'])}; "
+                "add `plan` to the `commands` of the hook or `extra_arguments`, or move the values to `inputs`"
+            )
+        if command == "plan" and self._workspace != workspace:
+            raise _before_any_effect(f"`init` and `plan` use different workspaces; {SAME_WORKSPACE}")
+        status = 0 if call is None else call["status"]
+        if status is None or status < 0:
+            return replace(result, exit_code=None, signal=-status if status else None)
+        has_succeeded = status == 0 or (command, status) == ("plan", 2)
+        self._is_at_fault = has_succeeded and result.exit_code not in (0, status)
+        if call is not None and command == "plan":
+            self._record_plan(call["arguments"], rest)
+        return replace(result, exit_code=1 if self._is_at_fault else status)
+
+    def check_not_excluded(self, command: str) -> None:
+        """Raise TerraformError if `run --all` would skip `apply` or `destroy`. A single run ignores `exclude`."""
+        if not (self.config.blocks("exclude") or self.config.unread):
+            return
+        if evaluate_exclusion(self._program, self._context, self._directory, command):
+            raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
+
+    @property
+    def may_select_workspace(self) -> bool:
+        """Whether a hook may select another workspace before `plan`."""
+        hooks = self.config.blocks("terraform", "before_hook")
+        commands = {command for _, get in hooks for command in strings(get("commands"))}
+        return bool(self.config.unread or commands & {"plan", ANY})
+
+    def native(self, arguments: Sequence[str], variables: Mapping[str, str]) -> NativeCommand:
+        """Build a Terragrunt command for `nyl exec`."""
+        return self._command(arguments, variables, arguments[0])
+
+    def failure(self, command: str, result: ToolResult) -> TerraformError | None:
+        """Return the error of the last command if Terragrunt or a hook caused it, and not the tool."""
+        if not self._is_at_fault:
+            return None
+        lines = result.last_lines
+        starts = (index for index, line in enumerate(lines) if line.startswith(("Error: ", 'Hook "')))
+        start = next(starts, len(lines) - 1)
+        detail = "\n".join(lines[start:])
+        summary = detail.partition("\n")[0].removeprefix("Error: ").removeprefix("* ").rstrip(":")
+        if location := re.search(r"^\s*on (.+? line \d+)[,:]", detail, re.MULTILINE):
+            summary += f" ({location[1]})"
+        for each in self.config.dependencies:
+            if each.name and each.is_enabled and each.directory and not (self._root / each.directory).is_dir():
+                summary += f"; the `config_path` of dependency {each.name}, {each.directory}, does not exist"
+        if self.mocks.are_removed and re.search("dependency|outputs", detail):
+            summary += f"; {_NO_MOCKS}"
+        return TerraformError(f"terragrunt {command} exited with code {result.exit_code}: {summary}", detail=detail)
+
+    def check_backend(self, record: Path, workspace: str) -> None:
+        """Raise TerraformError if the state would be in the checkout, as with a path from `get_terragrunt_dir()`."""
+        backend = read_backend(record) if record.exists() else Backend("local", {})
+        path = Path(backend.settings.get("path" if workspace == DEFAULT_WORKSPACE else "workspace_dir", ""))
+        if backend.type == "local" and (not path.is_absolute() or path.resolve().is_relative_to(self._root)):
+            raise TerraformError(
+                "the state is a local file inside the repository, so it would be lost with the checkout; "
+                "use a remote backend or a path outside the repository in `remote_state`"
+            )
+
+    def dependency_states(self) -> Iterator[Mapping[str, Any]]:
+        """Yield the outputs that Terragrunt has read, in the format of a state. Inputs lose their sensitive marks."""
+        yield from ({"outputs": outputs} for outputs in self._dependency_outputs().values())
+
+    @property
+    def _workspace(self) -> str:
+        return self.variables.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
+
+    def _saved_plan_settings(self) -> dict[str, Any]:
+        return {"is_teardown": self._is_destroying, "shared": shared_variables(self.config), "options": STOPPING}
+
+    def _install_relay(self) -> None:
+        for stale in (self._records, self._directory / relay.CACHE):
+            if os.path.lexists(stale):
+                remove(stale)
+        (self._records / "bin").mkdir(mode=0o700, parents=True)
+        (self._records / "bin" / _PYTHON).symlink_to(os.path.realpath(sys.executable))
+        self._relay.write_bytes(f"#!/usr/bin/env {_PYTHON}\n".encode() + Path(relay.__file__).read_bytes())
+        self._relay.chmod(0o700)
+
+    def _command(
+        self, arguments: Sequence[str], variables: Mapping[str, str], command: str | None, **checks: Any
+    ) -> NativeCommand:
+        """Build a Terragrunt command for which the relay runs the tool's `command`, or only records the call."""
+        environment = {**self._context.variables, **variables}
+        settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root), **checks}
+        # Terragrunt may also run a plain `init` for a dependency.
+        expected = arguments[: 2 if command == "init" else 1]
+        added = {
+            relay.SETTINGS: json.dumps({**settings, "expected": expected, "command": command}),
+            "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._records / 'bin'}",
+            "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
+        }
+        options = [] if command in (None, "init") else ["--no-auto-init"]
+        argv = [str(self._relay), relay.LAUNCH, str(self._program), "run", *self._options, *options, "--", *arguments]
+        return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
+
+    def _call(self, run: _Run, command: NativeCommand) -> tuple[ToolResult, Mapping[str, Any] | None]:
+        file = self._records / relay.CALL
+        file.unlink(missing_ok=True)
+        result = run(command)
+        with suppress(OSError, ValueError):
+            call = json.loads(file.read_bytes())
+            self.folder, self.variables = Path(call["directory"]), call["variables"]
+            return result, call
+        return result, None
+
+    def _record_plan(self, passed: Sequence[str], requested: Sequence[str]) -> None:
+        extra = [word for word in passed if word not in requested]
+        for option in ("destroy", "refresh-only"):
+            if options_in(" ".join(word for word in extra if word.lstrip("-").startswith(option))).get(option):
+                raise TerraformError(f"`extra_arguments` adds -{option} to `plan`; remove it")
+        joined = (
+            f"{word}={value}" if word in ("-var", "-var-file") else word for word, value in pairwise([*extra, ""])
+        )
+        self.var_options = tuple(word for word in joined if word.startswith(("-var=", "-var-file=")))
+
+    def _dependency_outputs(self) -> dict[str, Mapping[str, Any]]:
+        found = {}
+        for file in self._records.glob(f"{relay.OUTPUTS}*"):
+            unit, _, text = file.read_bytes().partition(b"\0")
+            with suppress(ValueError):  # like Terragrunt, skip warnings around the JSON
+                outputs = json.JSONDecoder().raw_decode(text[text.index(b"{") :].decode())[0]
+                found[os.path.relpath(os.fsdecode(unit), self._root)] = outputs
+        return found
+
+    def tidy(self, result: ToolResult) -> ToolResult:
+        """Return a result whose last lines have paths from the repository root, and each error only once."""
+        lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
+        end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
+        is_repeated = any(line.startswith("Error: ") for line in lines[:end])
+        return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
+
+
+def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:
+    """Ask Terragrunt whether an `exclude` block skips `apply` or `destroy` in a directory. Raises TerraformError."""
+    argv = [str(program), "find", "--json", "--exclude"]
+    result = context.run(argv, variables=_FIND_SETTINGS, cwd=directory, capture_stdout=True)
+    try:
+        units = json.loads(result.stdout)
+    except ValueError:
+        raise _before_any_effect(f"`terragrunt find` could not evaluate `exclude`: {result.last_line}") from None
+    block = next((each.get("exclude") for each in units if each["path"] == "."), None)
+    if not (block and block["if"] and lists_action(block["actions"] or (), command)):
+        return None
+    return Exclusion("an `exclude` block", bool(block.get("exclude_dependencies")))
+
+
+def _before_any_effect(message: str) -> TerraformError:
+    error = TerraformError(message)
+    error.started = False
+    return error

@@ -1,0 +1,37 @@
+"""The templates that `nyl discover` writes."""
+
+from typing import Any
+
+import pytest
+import yaml
+
+from nyl.engine.discovery.templates import enabled_environments, fields_yaml, with_enabled_environment
+from nyl.project.templating.templates import Templates, TemplateText
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        ["small", "large", "large"],
+        ["Bob's", "007", ""],
+        ["a\nb", " '😀 ", "}}{"],
+        [1, True, None],
+        [["a"], ["b", {"c": 1}], ["a"]],
+        [[], {}, {"a": {"b": None}}],
+        [{"a": 1, "b": {"c": "x"}}, {"b": {"c": "y", "d": "line\n"}}, {"e": 2}],
+    ],
+)
+def test_different_values_become_one_template_that_is_valid_yaml(values: list[Any]) -> None:
+    specs = {name: {"field": value} for name, value in zip(("dev", "qa", "prod"), values, strict=True)}
+    text = f"spec:\n{fields_yaml(specs)}"
+    assert list(yaml.safe_load(text)["spec"]) == ["field"]
+    assert text.count("field:") == 1
+    for name, spec in specs.items():
+        templates = Templates({"environment": {"metadata": {"name": name}}})
+        assert yaml.safe_load(templates.render(TemplateText(text, "a.yaml", 1, "unit a", "a")))["spec"] == spec
+
+
+def test_an_environment_is_added_to_the_enabled_line_of_an_earlier_release() -> None:
+    text = with_enabled_environment('  enabled: {{ environment.metadata.name in ["dev"] }}\n', "prod")
+    assert yaml.safe_load(text) == {"enabled": '{{ (environment.metadata.name in ["dev", "prod"]) | native }}'}
+    assert enabled_environments(text) == ["dev", "prod"]

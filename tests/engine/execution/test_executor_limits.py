@@ -1,0 +1,31 @@
+"""A driver that does not confirm its plan is limited through a separate plan and its digest."""
+
+from nyl.engine.execution.executor import apply_within
+from nyl.engine.rules.permissions import Permission
+from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
+from tests.units.building import Bench
+
+
+def _apply(tmp_path, action, current):
+    """Return the outcome for a driver whose plan has the digest `current` by the time it executes."""
+    context = Bench(tmp_path).context
+    planned = Planned("text", "checked", None, (ResourceChange("disk", action),))
+
+    def execute():
+        assert context.approved_digest == "checked"
+        return Succeeded() if current == "checked" else AwaitingApproval(current)
+
+    return apply_within(Permission(destruction_needs_approval=True), context, lambda: planned, execute)
+
+
+def test_a_checked_plan_is_applied_by_its_digest(tmp_path):
+    assert _apply(tmp_path, ResourceAction.UPDATE, "checked") == Succeeded()
+
+
+def test_a_plan_outside_the_limit_is_reported(tmp_path):
+    outcome = _apply(tmp_path, ResourceAction.DELETE, "checked")
+    assert ("delete disk" in outcome.reason, outcome.planned.text) == (True, "text")
+
+
+def test_a_plan_that_changes_after_its_check_is_not_applied(tmp_path):
+    assert "changed after it was checked" in _apply(tmp_path, ResourceAction.UPDATE, "other").reason
