@@ -73,7 +73,8 @@ def command(
         raise click.BadParameter(NAME_RULE, param_hint="--target")
     if applications and (environment or kind or workspace):
         raise click.UsageError("-e, --kind and --workspace apply to units, which --applications does not generate.")
-    project, units = _open_project(directory), DiscoverRequest(directory, write, environment, kind, workspace)
+    project = _open_project(directory)
+    units = DiscoverRequest(directory, write, environment, kind, workspace)
     export = (applications.name, applications.read()) if applications else None
     request = None if kind and not target else ApplicationsRequest(directory, export, target, offline)
     report = with_applications(project, request, lambda: discover(project, units), write=write)
@@ -99,7 +100,8 @@ def _text(report: "Report") -> str:
     from nyl.core.text import counted
 
     details = report.details
-    units, written = details["units"], details["written"]
+    units = details["units"]
+    written = details["written"]
     reasons = Counter(module["reason"] for module in details["skipped"])
     skipped = ", ".join(f"{count} {reason}" for reason, count in sorted(reasons.items())) or "none"
     if not units:
@@ -121,7 +123,8 @@ def _inferred(units: Sequence[Mapping[str, Any]]) -> str:
     """Show each unit's settings by environment, and what the environments were inferred from."""
     from nyl.report.tables import table
 
-    rows, sources = [], defaultdict(set)
+    rows = []
+    sources = defaultdict(set)
     for unit in units:
         for env in unit["environments"]:
             workspace = [] if env["workspace"] == "default" else [f"workspace {env['workspace']}"]

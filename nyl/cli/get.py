@@ -30,7 +30,8 @@ class _GetGroup(LazyGroup):
         index = 0
         while index < len(args) and args[index].startswith("-"):
             index += 2 if args[index] in _OPTIONS_WITH_VALUE else 1
-        options, rest = args[:index], args[index:]
+        options = args[:index]
+        rest = args[index:]
         if any(option.startswith(("-e", "--environment")) for option in options):
             name, *arguments = rest or ["units"]
             args = rest if ctx.resilient_parsing else [name, *options, *arguments]

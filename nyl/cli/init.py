@@ -56,7 +56,9 @@ def command(
         project = Initialized(directory, (), False)
     else:
         project = initialize(directory, process.environ)
-    editors, placed, hook = None, None, None
+    editors = None
+    placed = None
+    hook = None
     problems: list[Diagnostic] = []
     try:
         project, editors = _write_schemas(process, project)
@@ -120,13 +122,15 @@ def _place_workflows(process: "Surroundings", project: "Initialized", action: st
     from nyl.project.scaffold.github_workflows import place_workflows
     from nyl.project.scaffold.workflow_check import SETUP_ACTION
 
-    repository, resources = _repository(process, project), None
+    repository = _repository(process, project)
+    resources = None
     try:
         workspace = Workspace.open(project.folder, process.environ, process.clock, lambda event: None)
         resources = workspace.worktree
         usage = project_usage(workspace, resources.config.github)
     except NylError as error:
-        placed, cause = place_workflows(repository, project.folder, action, resources), error.diagnostics[0]
+        placed = place_workflows(repository, project.folder, action, resources)
+        cause = error.diagnostics[0]
         message = f"Could not detect what the project uses. {cause.message}"
         fix = f"correct the project, run `nyl update github`, and uncomment your tools in {SETUP_ACTION}"
         warning = Diagnostic(cause.code, message, fix, Severity.WARNING)

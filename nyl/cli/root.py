@@ -61,7 +61,8 @@ _SHARED_MODULES = {"force-unlock": "exec", "resume": "hold", "version": "help"}
 
 
 def _entry(section: str, name: str, summary: str) -> Entry:
-    package, identifier = _PACKAGES.get(section, "nyl.cli"), name.replace("-", "_")
+    package = _PACKAGES.get(section, "nyl.cli")
+    identifier = name.replace("-", "_")
     if name in _SHARED_MODULES:
         return Entry(f"{package}.{_SHARED_MODULES[name]}", summary, section=section, function=f"{identifier}_command")
     return Entry(f"{package}.{identifier}", summary, section=section)

@@ -82,7 +82,8 @@ def _waking_main_thread() -> Iterator[None]:
     handlers only in the main thread and does not wake it, so the signal would have no effect until the tool exits.
     SIGURG does the waking because it is harmless by default. Python runs all pending handlers together.
     """
-    main, awake = threading.get_ident(), True
+    main = threading.get_ident()
+    awake = True
 
     def acknowledge(_number: int, _frame: FrameType | None) -> None:
         nonlocal awake

@@ -215,7 +215,8 @@ def delete_command(
     from nyl.engine.run.transaction import StateOperation
 
     operation = StateOperation("state-delete", environment, author, wait_lease)
-    cancellation, view = CancellationToken(), View(Form(output), environment=environment)
+    cancellation = CancellationToken()
+    view = View(Form(output), environment=environment)
     with cancelling_signals(cancellation.cancel):
         return run_operation(
             lambda workspace: decommission(workspace, operation) if teardown else delete_state(workspace, operation),

@@ -66,7 +66,8 @@ class Corrector:
 
     def unknown_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str:
         """Return the fix for a field that is misspelt, at the wrong level, or not supported."""
-        fields, target = self._fields(schema), self.intended_field(name, mapping, schema)
+        fields = self._fields(schema)
+        target = self.intended_field(name, mapping, schema)
         if target is None:
             return "remove the field, or rename it to one of the valid fields" if fields else "remove the field"
         if self._is_parent(name, mapping[name], fields[target], is_only_field=len(fields) == 1):
@@ -79,7 +80,8 @@ class Corrector:
 
     def intended_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str | None:
         """Return the field that an unknown one stands for or belongs in, if there is a likely one."""
-        fields, value = self._fields(schema), mapping[name]
+        fields = self._fields(schema)
+        value = mapping[name]
         for key, field in fields.items():
             if self._is_parent(name, value, field, is_only_field=len(fields) == 1):
                 return key
@@ -187,7 +189,8 @@ class Corrector:
         return {next((name for name in names if self._accepts(value, fields.get(name, {}))), next(iter(names))): value}
 
     def _mapping(self, entries: dict[str, Any], form: dict[str, Any], depth: int) -> dict[str, Any]:
-        fields, others = form["properties"], form.get("additionalProperties", {})
+        fields = form["properties"]
+        others = form.get("additionalProperties", {})
         result: dict[Any, Any] = {}
         if others is False and entries and fields and not entries.keys() & fields.keys():
             holders = [key for key, field in fields.items() if self._accepts(entries, field)]

@@ -371,7 +371,8 @@ class _SecretSet:
             return text
         parts = _WRAP.split(text)
         joined = "".join(parts[::2])
-        spans, offset = deque(match.span() for match in self._wrappable.finditer(joined)), 0
+        spans = deque(match.span() for match in self._wrappable.finditer(joined))
+        offset = 0
         for index in range(0, len(parts), 2):
             line = parts[index]
             parts[index] = _mask_spans(line, offset, spans)
@@ -390,11 +391,13 @@ def _mask_spans(line: str, offset: int, spans: deque[tuple[int, int]]) -> str:
     """Mask the spans in a line that starts at `offset`, discarding the spans that end before it."""
     while spans and spans[0][1] <= offset:
         spans.popleft()
-    shown, done = list[str](), 0
+    shown = list[str]()
+    done = 0
     for start, end in spans:
         if start >= offset + len(line):
             break
-        first, last = max(start - offset, done), min(end - offset, len(line))
+        first = max(start - offset, done)
+        last = min(end - offset, len(line))
         shown += (line[done:first], MASK)
         done = last
     return "".join((*shown, line[done:]))

@@ -93,7 +93,9 @@ def _compile(schema: Mapping[str, Any]) -> Any:
 
 
 def _problems(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
-    pointer, value, schema = join("", *error.absolute_path), error.instance, error.schema
+    pointer = join("", *error.absolute_path)
+    value = error.instance
+    schema = error.schema
 
     def unknown(name: str) -> SchemaProblem:
         reason = _unknown_reason(corrector().similar_field(name, value[name], schema), schema.get("properties", {}))
@@ -132,7 +134,8 @@ def _with_fields(error: Any) -> Any:
 
 
 def _fix(error: Any, corrector: "Corrector") -> str:
-    wanted, value = error.validator_value, error.instance
+    wanted = error.validator_value
+    value = error.instance
     match error.validator:
         case "not" if "required" in wanted and len(wanted["required"]) > 1:
             return f"keep only one of {_listed(wanted['required'])}"

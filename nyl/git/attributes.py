@@ -190,7 +190,8 @@ class FilteredFiles:
 
     def _settings(self, name: str) -> list[tuple[str, str]]:
         """Return the configuration that runs a filter in the clone, where it finds its keys and scripts."""
-        root, git_dir = shlex.quote(str(self._root)), shlex.quote(str(self._repository.git_dir))
+        root = shlex.quote(str(self._root))
+        git_dir = shlex.quote(str(self._repository.git_dir))
         enter = f"cd {root} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; export GIT_DIR={git_dir}; "
         commands = {
             key: (enter if key == "process" else enter.replace("%", "%%")) + command

@@ -68,7 +68,8 @@ class CommitWriter:
         return ids
 
     def _signed_copy(self, commit: str, spec: CommitSpec, parents: Sequence[str]) -> str:
-        repository, signing = self._repository, self._repository.signing
+        repository = self._repository
+        signing = self._repository.signing
         person = {"NAME": spec.identity.name, "EMAIL": spec.identity.email, "DATE": f"@{spec.seconds} +0000"}
         options = [word for parent in parents for word in ("-p", parent)]
         result = repository.gateway.with_config([*signing.settings(), ("i18n.commitEncoding", "UTF-8")]).run(

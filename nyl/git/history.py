@@ -146,7 +146,8 @@ def changed_blobs(
     lines = "".join(f"{commit} {other}\n" for commit, other in pairs).encode()
     output = repository.checked("diff-tree", "--stdin", "-r", "-z", "--raw", "--no-renames", "--always", stdin=lines)
     changes: dict[str, list[tuple[str, str]]] = {}
-    fields, blobs = iter(output.split(b"\0")[:-1]), list[tuple[str, str]]()
+    fields = iter(output.split(b"\0")[:-1])
+    blobs = list[tuple[str, str]]()
     for field in fields:
         if not field.startswith(b":"):
             blobs = changes[field.decode()] = []
@@ -181,13 +182,15 @@ def search_history(
     The search ends where the histories meet. `refs` are fetched if the remote rejects commit IDs. Raises
     NYL-REMOTE-UNAVAILABLE.
     """
-    repository, depths = remote.repository, iter(_DEPTHS)
+    repository = remote.repository
+    depths = iter(_DEPTHS)
     while not is_ancestor(repository, commit, tips):
         theirs = _cut_off(repository, tips, [commit])
         # A negative result is final only if no hidden parent of the tips could lead to the commit.
         if not theirs:
             return False
-        ours, depth = _cut_off(repository, [commit], tips), next(depths, FULL_DEPTH)
+        ours = _cut_off(repository, [commit], tips)
+        depth = next(depths, FULL_DEPTH)
         # Timestamps only choose the side to deepen first. They never decide the result.
         since = max(min(ours.values()), min(theirs.values())) if ours and depth != _DEPTHS[0] else 0
         newest = {oid for oid, time in (theirs | ours).items() if time >= since}

@@ -238,9 +238,11 @@ def without_user_config(variables: Mapping[str, str]) -> dict[str, str]:
 def start_failed(error: OSError) -> NylError:
     """Return the error for a Git process that could not be started."""
     if isinstance(error, FileNotFoundError | PermissionError):
-        code, fix = Code.GIT_UNAVAILABLE, "install Git 2.31 or newer and make sure that `git` is on PATH"
+        code = Code.GIT_UNAVAILABLE
+        fix = "install Git 2.31 or newer and make sure that `git` is on PATH"
     else:
-        code, fix = Code.GIT_FAILED, "check the system's resource limits with `ulimit -a`, then try again"
+        code = Code.GIT_FAILED
+        fix = "check the system's resource limits with `ulimit -a`, then try again"
     return NylError(code, f"Git could not be started: {error}.", fix)
 
 
@@ -287,7 +289,8 @@ def _start_with_gitpython(
     except GitCommandNotFound as error:
         raise FileNotFoundError(str(error)) from error
     # Take ownership: the handle would kill the process when it is garbage collected.
-    process, handle.proc = handle.proc, None
+    process = handle.proc
+    handle.proc = None
     return cast(Process, process)
 
 

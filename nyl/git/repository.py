@@ -227,7 +227,8 @@ class Repository:
 
 def checked_remote_name(repository: Repository) -> str | None:
     """Like `remote_name`, but return None only if there are no remotes. Raises NYL-REMOTE-AMBIGUOUS."""
-    name, remotes = remote_name(repository), sorted(repository.settings.by_subsection("remote", "url"))
+    name = remote_name(repository)
+    remotes = sorted(repository.settings.by_subsection("remote", "url"))
     if name is None and remotes:
         commands = " or ".join(f"`git remote rename {shlex.quote(remote)} {ORIGIN}`" for remote in remotes)
         raise NylError(

@@ -143,11 +143,13 @@ class TreeListing(Mapping[str, TreeEntry]):
         if self._prefix:
             yield from (path for path, _ in self.starting_with(prefix))
             return
-        first, wanted = self._find(prefix), prefix.encode(errors="surrogateescape")
+        first = self._find(prefix)
+        wanted = prefix.encode(errors="surrogateescape")
         last = bisect_left(self._starts, True, first, key=lambda start: not self._name(start).startswith(wanted))
         if first == last:
             return
-        position, end = self._starts[first], self._listing.index(b"\0", self._starts[last - 1])
+        position = self._starts[first]
+        end = self._listing.index(b"\0", self._starts[last - 1])
         # `**/` also matches no directory, and trailing spaces are ignored.
         parts = {literal.lstrip("/").rstrip().encode(errors="surrogateescape") for literal in literals}
         rarest = min(parts - {b""} or {b"\t"}, key=lambda part: self._listing.count(part, position, end))

@@ -118,7 +118,8 @@ def matches(ref: str, pattern: str) -> bool:
 
 def matching(refs: Mapping[str, str], patterns: Sequence[str]) -> dict[str, str]:
     """Return the refs that match any of the patterns."""
-    names, prefixes = set(patterns), tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
+    names = set(patterns)
+    prefixes = tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
     others = [pattern for pattern in patterns if "*" in pattern[:-1]]
     return {
         ref: oid

@@ -186,7 +186,8 @@ class UnitGroups:
 
     def _close(self) -> Iterator[str]:
         if self._open_token is not None:
-            token, self._open_token = self._open_token, None
+            token = self._open_token
+            self._open_token = None
             yield resume_commands(token)
             yield workflow_command("endgroup")
 

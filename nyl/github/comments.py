@@ -210,7 +210,8 @@ class _Thread:
         ours = sorted(self._own_comments(), key=lambda comment: comment.id)
         if not ours:
             return None
-        oldest, others = ours[0], ours[1:]
+        oldest = ours[0]
+        others = ours[1:]
         surplus = [comment for comment in others if comment.id == created_id or same_text(comment.body, body)]
         if (surplus or created_id is None) and not same_text(oldest.body, body):
             self._github.ask(self._request("write the comment on", "write"), lambda: oldest.edit(body))

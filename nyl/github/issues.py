@@ -70,7 +70,8 @@ def issue_edits(issues: Sequence[OpenIssue], report: IssueReport) -> list[IssueE
     """Return the edits that bring the open issues, oldest first, up to date."""
     if not issues:
         return []
-    oldest, run = issues[0], f"[This run]({report.run_url})"
+    oldest = issues[0]
+    run = f"[This run]({report.run_url})"
     duplicates = [IssueEdit(issue.number, f"Duplicate of #{oldest.number}") for issue in issues[1:]]
     if not report.findings:
         return [IssueEdit(oldest.number, f"{run} has no findings."), *duplicates]
@@ -127,7 +128,8 @@ class _Tracker:
 
     def own_issues(self) -> list[OpenIssue]:
         """List the open issues, oldest first. The search API is not used, because its index lags."""
-        viewer, prefix = self._viewer, _marker_prefix(self._report.key)
+        viewer = self._viewer
+        prefix = _marker_prefix(self._report.key)
         asked = Asked(f"list the issues of {self._name}", "issues: write")
         listed = self._github.pages(asked, f"/repos/{self._name}/issues?state=open&direction=asc&per_page=100")
         # An issue can appear on two pages if the list changes between the requests.
@@ -141,7 +143,8 @@ class _Tracker:
 
     def create(self) -> str:
         """Create the issue. After an unknown outcome, retry once if it does not exist."""
-        title, body = self._report.title[:_LONGEST_TITLE], issue_body(self._report)
+        title = self._report.title[:_LONGEST_TITLE]
+        body = issue_body(self._report)
         retried = False
         while True:
             try:

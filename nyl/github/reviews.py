@@ -90,7 +90,8 @@ class ReviewLookup(Struct, frozen=True):
 
 def review_lookup(environ: Mapping[str, str], clock: Clock, listener: Listener) -> ApproverLookup | None:
     """Return a lookup in GitHub Actions if a token is set, or else None. Raises NYL-GITHUB-CONTEXT."""
-    context, token = ActionsContext.from_environ(environ), token_of(environ)
+    context = ActionsContext.from_environ(environ)
+    token = token_of(environ)
     if context is None or token is None or not (context.repository and context.run_id):
         return None
     github = GitHub(Access(context.api_url, token), clock, lambda text: listener(Step(None, text)))

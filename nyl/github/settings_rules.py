@@ -80,7 +80,8 @@ def missing_environment(
 
 def reviewer_problems(repository: RepositoryFacts, environment: DeploymentEnvironment) -> Iterator[Diagnostic]:
     """Check a production environment's reviewers. Most plans do not offer them for private repositories."""
-    name, where = environment.name, _environment_page(repository, environment)
+    name = environment.name
+    where = _environment_page(repository, environment)
     rule = next((rule for rule in environment.protection_rules if rule.reviewers), None)
     if rule is None:
         yield Diagnostic(
@@ -114,7 +115,8 @@ def branch_limit_problems(
     release_branch: str | None = None,
 ) -> Iterator[Diagnostic]:
     """Check that an environment's branch can deploy, and for production no other. `patterns` is None without a list."""
-    name, where = environment.name, _environment_page(repository, environment)
+    name = environment.name
+    where = _environment_page(repository, environment)
     branch = release_branch or repository.default_branch
     fix = f"choose `Selected branches and tags` {where}, with {branch} as the only rule"
     if isinstance(patterns, Unread):
@@ -140,7 +142,8 @@ def missing_preview_environment(repository: RepositoryFacts, name: str) -> Diagn
 
 def preview_problems(repository: RepositoryFacts, environment: DeploymentEnvironment) -> Iterator[Diagnostic]:
     """Check that the preview jobs can run unattended, for pull requests and hourly."""
-    name, where = environment.name, _environment_page(repository, environment)
+    name = environment.name
+    where = _environment_page(repository, environment)
     if any(rule.reviewers for rule in environment.protection_rules):
         message = f"The environment {name} has required reviewers, so previews are not removed without an approval."
         yield _problem(message, f"clear `Required reviewers` {where}")

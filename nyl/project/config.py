@@ -270,7 +270,8 @@ def _parse_toml(text: str, file: str) -> dict[str, Any]:
         return {}
     import tomllib
 
-    problem, fix = f"a key or value is nested more than {_MAX_DEPTH} levels deep", "flatten the data"
+    problem = f"a key or value is nested more than {_MAX_DEPTH} levels deep"
+    fix = "flatten the data"
     line = max(enumerate(text.split("\n"), 1), key=lambda each: len(each[1]))[0]  # only syntax errors have a position
     try:
         if not is_deeper(table := tomllib.loads(text), _MAX_DEPTH):
@@ -279,9 +280,11 @@ def _parse_toml(text: str, file: str) -> dict[str, Any]:
     except tomllib.TOMLDecodeError as error:
         match = re.search(r"line (\d+)", str(error))
         line = int(match.group(1)) if match else text.count("\n") + 1
-        problem, fix = f"invalid TOML: {error}", _SYNTAX_FIX
+        problem = f"invalid TOML: {error}"
+        fix = _SYNTAX_FIX
     except ValueError:
-        problem, fix = "an integer has too many digits", "write it as a string"
+        problem = "an integer has too many digits"
+        fix = "write it as a string"
     except RecursionError:
         pass
     raise NylError(Code.CONFIG_INVALID, f"{file}:{line}: {problem}.", fix, location=Location(file, line))
@@ -441,7 +444,8 @@ def _as_aliases(value: Any) -> Mapping[str, str]:
 def _vendor(reader: TomlReader, table: Mapping[str, Any]) -> VendorConfig:
     section = "vendor"
     reader.only(table, section, _KEYS[section])
-    defaults, modes = VendorConfig(), ", ".join(VendorMode)
+    defaults = VendorConfig()
+    modes = ", ".join(VendorMode)
     return VendorConfig(
         reader.take(table, section, "mode", defaults.mode, VendorMode, f"one of {modes}"),
         reader.take(table, section, "path", defaults.path, _as_inner_folder, "a subdirectory of the project"),
@@ -458,7 +462,8 @@ def _as_inner_folder(value: Any) -> str:
 
 def _helm_repositories(reader: TomlReader, table: Mapping[str, Any]) -> dict[str, HelmRepository]:
     reader.only(table, "helm", ("repositories",))
-    repositories, keys = {}, ("username_secret", "password_secret")
+    repositories = {}
+    keys = ("username_secret", "password_secret")
     for url, fields in reader.take(table, "helm", "repositories", {}, dict, "a table of URLs").items():
         section = f'helm.repositories."{url}"'
         if not (re.fullmatch(r"(https?|oci)://[^\s@/][^\s@]*", str(url)) and isinstance(fields, dict)):

@@ -329,7 +329,8 @@ def resolve_repository(
     Raises NYL-REPOSITORY-UNKNOWN, NYL-URL-REFUSED, or NYL-RESOURCE-INVALID if it has both.
     """
     prefix = f"{location}: " if location else ""
-    reference, inline = value.get("repositoryRef"), value.get("repository")
+    reference = value.get("repositoryRef")
+    inline = value.get("repository")
     if reference is not None and inline is not None:
         message = f"{prefix}`repositoryRef` and `repository` are mutually exclusive."
         raise NylError(Code.RESOURCE_INVALID, message, "remove one of the two fields", location=location)

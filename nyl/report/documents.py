@@ -89,13 +89,15 @@ def json_text(value: Any) -> str:
 
 def json_chunks(value: Any) -> Iterator[str]:
     """Yield `json_text` in pieces, loading one spooled text at a time."""
-    tokens, size = list[str](), 0
+    tokens = list[str]()
+    size = 0
     for token in json.JSONEncoder(indent=2, default=str).iterencode(value):
         tokens.append(token.replace("##", "#\\u0023"))
         size += len(token)
         if size >= _CHUNK_SIZE:
             yield "".join(tokens)
-            tokens, size = [], 0
+            tokens = []
+            size = 0
     yield "".join(tokens) + "\n"
 
 

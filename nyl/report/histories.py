@@ -47,7 +47,8 @@ def lease_text(report: Report) -> str:
     """Return one line for the lease and for each run, evidence ref and lease break."""
     if "runs" not in report.details:
         return report_text(report)
-    environment, details = report.environments[0].environment, report.details
+    environment = report.environments[0].environment
+    details = report.details
     lines = [_lease_line(environment, details["lease"])]
     lines += [f"run {run['run']}: {_run_words(run)}" for run in details["runs"]]
     lines += [f"evidence of run {run}" for run in details["evidence"]]

@@ -122,7 +122,9 @@ class LiveProgress:
     def _flush(self) -> None:
         with self._flush_lock:
             with self._lock:
-                events, self._events, self._buffered = self._events, [], 0
+                events = self._events
+                self._events = []
+                self._buffered = 0
             with formatting_for(self._stream, self._environ):
                 text = "".join(f"{line}\n" for event in events for line in self._log.lines(event))
             self._has_logged |= bool(text)
@@ -134,13 +136,17 @@ class LiveProgress:
 
     def _frame(self) -> "Frame":
         with self._lock:
-            now, work = self._clock.monotonic(), self._work
-            done, total, step = work.done, work.total, work.step
+            now = self._clock.monotonic()
+            work = self._work
+            done = work.done
+            total = work.total
+            step = work.step
             running = {unit: elapsed(now - since) for unit, since in work.running.items()}
             latest = {unit: without_colours(held[-1].line).strip() for unit, held in self._held.items()}
         busy = ["  ".join(filter(None, (unit, running.get(unit), latest.get(unit)))) for unit in {**running, **latest}]
         more = [f"and {len(busy) - _SHOWN_UNITS} more"] if len(busy) > _SHOWN_UNITS else []
-        waiting, duration = max(total - done - len(running), 0), elapsed(now - self._started)
+        waiting = max(total - done - len(running), 0)
+        duration = elapsed(now - self._started)
         shows_bar = bool(running or waiting)
         counts = f"{done} of {total} done, {len(running)} running, {waiting} waiting, {duration}"
         rows = [counts if shows_bar else f"{step} ({duration})", *(f"  {row}" for row in (*busy[:_SHOWN_UNITS], *more))]

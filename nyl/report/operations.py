@@ -17,7 +17,8 @@ _STATE_COMMITS = ("desired", "observed")
 
 def detail_lines(report: Report) -> Iterator[str]:
     """Yield an indented line for each detail. A terminal does not show state commits or empty details."""
-    is_piped, recovers = terminal_width() is None, report.operation == "recover"
+    is_piped = terminal_width() is None
+    recovers = report.operation == "recover"
     if recovers and not is_piped:
         for sentence in _recovery(report):
             yield from wrapped(sentence, "  ", "    ")

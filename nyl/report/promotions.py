@@ -34,7 +34,8 @@ def promotion_text(report: Report) -> str:
     if not report.details:
         return ""
     (section,) = report.environments
-    outcome, record = report.details["outcome"], report.details["record"]
+    outcome = report.details["outcome"]
+    record = report.details["record"]
     head = f"promote {record['path']}: {outcome}{' (rollback)' if record['rollback'] else ''}\n"
     fields = promotion_facts(section)
     if facts := report.facts if terminal_width() else None:
@@ -56,7 +57,8 @@ def _diff_line(line: str, facts: Facts | None) -> str:
 def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
     """Return a promotion's origin, evidence level and audit fields."""
     record = section.details["record"]
-    evidence, requested = record["evidence"], record["requested"]
+    evidence = record["evidence"]
+    requested = record["requested"]
     facts = {
         "from": record["from"]["environment"],
         "to": section.environment,
@@ -76,7 +78,8 @@ def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
 
 def promotion_diff(section: EnvironmentReport) -> Iterator[str]:
     """Yield the previous and new source commit and values as diff lines."""
-    old, new = _contents(section.details.get("previous")), _contents(section.details["record"])
+    old = _contents(section.details.get("previous"))
+    new = _contents(section.details["record"])
     for name in new | old:
         sides = ((" ", new),) if old.get(name) == new.get(name) else (("-", old), ("+", new))
         yield from (f"{sign} {name}: {side[name]}" for sign, side in sides if name in side)

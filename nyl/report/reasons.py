@@ -63,7 +63,8 @@ def changes_text(changed: Explanation | None, *, with_values: bool = True) -> st
     files = [(path[0], path[1:].partition(" (of /")[0]) for path in changed.files]
     clauses = list(_by_verb([*fields, *files]))
     if with_values and len(fields) == 1 and not files:
-        old, new = changed.values[0].old, changed.values[0].new
+        old = changed.values[0].old
+        new = changed.values[0].new
         if old is not None and new is not None and len(old) + len(new) <= _MAX_VALUES_LENGTH:
             clauses[0] += f" from {old} to {new}"
     # A fingerprint follows from the files and values, so it is the reason only if none of them changed.
@@ -75,7 +76,8 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
     diagnostics = with_single_fixes(merged_warnings(diagnostics))
     units = {(section.environment, unit.unit): unit for section in report.environments for unit in section.units}
     for diagnostic in diagnostics:
-        unit, message = units.get((diagnostic.environment or "", diagnostic.unit or "")), diagnostic.message
+        unit = units.get((diagnostic.environment or "", diagnostic.unit or ""))
+        message = diagnostic.message
         if unit is not None and isinstance(message, Sentence):
             parts = (pointer_to(str(part), diagnostics) or reworded(part, unit.changed) for part in message.parts)
             message = message.separator.join(parts)

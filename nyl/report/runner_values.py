@@ -37,7 +37,8 @@ def without_runner_values(
     """
     sections = report.environments
     names = _names(report)
-    declared, values = RunnerValues({}, (), names, secrets), RunnerValues(environ, public, names, secrets)
+    declared = RunnerValues({}, (), names, secrets)
+    values = RunnerValues(environ, public, names, secrets)
     if not values.is_empty:
         kept = _IDENTIFIERS | {"outputs", "details"} if keeps_outputs else _IDENTIFIERS
         report = cast(Report, _masked(report, values.mask, kept))

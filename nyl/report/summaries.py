@@ -91,7 +91,8 @@ def result_summary(report: Report, *, local: bool = False, with_advice: bool = T
     """Count the results of a reconcile, teardown or verification, and say how to continue an incomplete one."""
     sections = report.environments
     words = [_result(unit) for section in sections for unit in section.units]
-    operation, checks = operation_title(report), failed_checks_clause(report)
+    operation = operation_title(report)
+    checks = failed_checks_clause(report)
     if report.exit is Exit.OK:
         if not sections:
             return ""

@@ -28,7 +28,8 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
     If the terminal is too narrow, abbreviate ids, then wrap the last column, then print one field per line.
     """
     cells = [list(headings), *([one_line(cell) for cell in row] for row in rows)]
-    widths, limit = _column_widths(cells), terminal_width()
+    widths = _column_widths(cells)
+    limit = terminal_width()
     if limit is None:
         return "".join(f"{''.join(map(_padded, row, widths)).rstrip()}\n" for row in cells)
     if sum(widths) - len(_GAP) > limit:
@@ -54,11 +55,14 @@ def _note(note: str, indent: int) -> str:
 
 
 def _row_lines(headings: Sequence[str], row: Sequence[str], widths: Sequence[int], limit: int) -> Iterator[str]:
-    start, indent = "".join(map(_padded, row[:-1], widths, headings)), sum(widths[:-1])
+    start = "".join(map(_padded, row[:-1], widths, headings))
+    indent = sum(widths[:-1])
     room = limit - indent
     first, *rest = lines = _wrap(row[-1], room)
     if (rest and room < _MIN_WRAP_WIDTH) or max(map(display_width, lines)) > room:
-        first, rest, indent = "", _wrap(row[-1], limit - len(_GAP)), len(_GAP)
+        first = ""
+        rest = _wrap(row[-1], limit - len(_GAP))
+        indent = len(_GAP)
     yield start + _highlighted(headings[-1], first)
     yield from (" " * indent + line for line in rest)
 

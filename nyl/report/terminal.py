@@ -86,7 +86,8 @@ def display_width(text: str) -> int:
 
 def wrapped(text: str, indent: str = "", hanging: str = "") -> list[str]:
     """Escape a line and wrap it on a terminal. Words and commands in backticks stay whole, so they can be copied."""
-    text, limit = one_line(text), terminal_width()
+    text = one_line(text)
+    limit = terminal_width()
     if limit is None or display_width(indent + text) <= limit:
         return inert_lines(indent + text) or [""]
     first, *words = _WORD.findall(text) or [""]
@@ -101,7 +102,8 @@ def wrapped(text: str, indent: str = "", hanging: str = "") -> list[str]:
 
 def clipped(text: str) -> str:
     """Escape a line and shorten it to the terminal's width."""
-    text, limit = "".join(inert_lines(one_line(text))), terminal_width()
+    text = "".join(inert_lines(one_line(text)))
+    limit = terminal_width()
     if limit is None or display_width(text) <= limit:
         return text
     text = text[:limit]

@@ -69,7 +69,8 @@ def terminal_chunks(report: Report) -> Iterator[str]:
 
 def terminal_overview(report: Report) -> Iterator[str]:
     """Yield the state of each environment, with the commit of its last reconcile."""
-    sections, facts = report.environments, report.facts
+    sections = report.environments
+    facts = report.facts
     rows = [
         (
             section.environment,
@@ -137,7 +138,8 @@ def _plan(section: EnvironmentReport, report: Report) -> Iterator[str]:
     for unit in section.units:
         if unit.verdict is Action.NONE and not (unit.moved_from or unit.explanation):
             continue
-        heading, body = _plan_heading(unit, section), list(_plan_body(unit))
+        heading = _plan_heading(unit, section)
+        body = list(_plan_body(unit))
         if not body:
             brief += heading
             continue
@@ -152,19 +154,28 @@ def _plan_heading(unit: UnitReport, section: EnvironmentReport) -> list[str]:
     sign, verb, color = _HEADINGS[Action(unit.verdict)]
     reason = _detail(_without_implied(unit), section)
     if unit.wait is not None:
-        sign, verb, color = "?", "", "cyan"
+        sign = "?"
+        verb = ""
+        color = "cyan"
     elif is_denied(unit):
-        sign, verb, color = "!", "cannot be torn down" if unit.verdict is Action.TEARDOWN else "is denied", "red"
+        sign = "!"
+        verb = "cannot be torn down" if unit.verdict is Action.TEARDOWN else "is denied"
+        color = "red"
         reason = reworded(unit.reason, unit.changed)
     elif unit.cause is Cause.NEWER_COMMIT:
-        sign, verb = "!", "is left to a newer commit"
+        sign = "!"
+        verb = "is left to a newer commit"
     elif unit.verdict is Action.NONE and unit.moved_from:
-        verb, reason = f"will be renamed from `{unit.moved_from}`", _detail(replace(unit, moved_from=None), section)
+        verb = f"will be renamed from `{unit.moved_from}`"
+        reason = _detail(replace(unit, moved_from=None), section)
     elif unit.verdict is Action.EXECUTE and unit.plan_error:
-        sign, verb, color = "!", "could not be planned", "red"
+        sign = "!"
+        verb = "could not be planned"
+        color = "red"
         reason = reworded(unit.reason, unit.changed)
     elif unit.verdict is Action.EXECUTE and NO_RECEIPT in clauses_of(unit.reason):
-        sign, color = "+", "green"
+        sign = "+"
+        color = "green"
     name = f"{sign} {unit.unit}"
     first, *rest = wrapped(": ".join(filter(None, (f"{name} ({unit.kind}) {verb}".rstrip(), reason))), "", _INDENT)
     return [first.replace(name, colored(name, color, bold=True), 1), *rest]
@@ -250,7 +261,8 @@ def _pending_changes(units: Iterable[UnitReport]) -> Iterator[str]:
 
 
 def _status(section: EnvironmentReport, report: Report) -> Iterator[str]:
-    facts, deployed = report.facts, section.deployed
+    facts = report.facts
+    deployed = section.deployed
     heading = [colored(clipped(f"Status of {section.environment}"), None, bold=True)]
     if deployed and section.source:
         heading += [clipped(f"{_source_label(section):<11} {commit_text(section.source, facts)}")]

@@ -29,14 +29,16 @@ class ToolLines:
         """Yield the lines to show for lines that are already escaped."""
         for line in lines:
             if not line.strip():
-                self._omits, self._deferred = False, self._deferred or ("",) * self._has_text
+                self._omits = False
+                self._deferred = self._deferred or ("",) * self._has_text
             elif line == "Outputs:":
                 self._deferred += (line,)
             elif self._omits or _BOILERPLATE.match(line):
                 self._omits = True
             else:
                 yield from self._deferred
-                self._has_text, self._deferred = True, ()
+                self._has_text = True
+                self._deferred = ()
                 yield _highlighted(line)
 
 

@@ -96,7 +96,8 @@ def _create(
         if result.accepted:
             access.seen.remember(commits)
             return record
-        before, tips = tips, access.look()
+        before = tips
+        tips = access.look()
         if all(tips.at(ref) == commit for ref, commit in commits.items()):
             access.seen.remember(commits)
             return record
@@ -107,7 +108,8 @@ def _create(
 
 
 def _write(access: StateAccess, tips: RefTips, founder: InitRequest, record: StateRecord) -> dict[str, str]:
-    now, refs = record.initialized_at, access.refs
+    now = record.initialized_at
+    refs = access.refs
     trailers = {
         OPERATION: "state-init",
         # The random id distinguishes the commits of two inits in the same second.
@@ -149,7 +151,8 @@ def _check_new(access: StateAccess, tips: RefTips) -> None:
 
 def _check_other_remotes(access: StateAccess) -> None:
     """Raise NYL-STATE-EXISTS if the clone has fetched this state from another remote, such as a fork's upstream."""
-    repository, refs = access.repository, access.refs
+    repository = access.repository
+    refs = access.refs
     for name in repository.settings.by_subsection("remote", "url") if repository.root else ():
         tracking = f"refs/remotes/{name}/{refs.desired.removeprefix('refs/heads/')}"
         if (
@@ -172,7 +175,8 @@ def _check_other_remotes(access: StateAccess) -> None:
 @renamed(sighting="tips")
 def check_free(access: StateAccess, tips: RefTips) -> None:
     """Raise NYL-STATE-EXISTS if the refs cannot take a new state."""
-    refs, paths = access.refs, access.paths
+    refs = access.refs
+    paths = access.paths
     present = {ref: commit for ref in refs.state if (commit := tips.at(ref)) is not None}
     for ref, commit in present.items():
         if access.documents.find(commit, paths.state) is not None:

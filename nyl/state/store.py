@@ -63,7 +63,8 @@ class StateStore:
     """
 
     def __init__(self, parts: StateParts, environment: str, location: StateLocation) -> None:
-        refs, paths = StateRefs(environment, location), StatePaths(location.path)
+        refs = StateRefs(environment, location)
+        paths = StatePaths(location.path)
         documents = DocumentReader(parts.reader, parts.cache, environment, paths, parts.secrets)
         self._owner = parts.owner
         self._access = StateAccess(

@@ -170,7 +170,8 @@ def missing_credentials(
 
 def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[str, ...]:
     """Return those of the runner's variables that a unit receives if they are set, sorted."""
-    env, candidates = spec.get("env", {}), dict.fromkeys(names, "")
+    env = spec.get("env", {})
+    candidates = dict.fromkeys(names, "")
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
     matched = {name for entry in entries for name in _matching(entry, candidates)}
     return tuple(sorted(matched.difference(env.get("values", ()), env.get("secrets", ()))))
@@ -193,7 +194,8 @@ def withheld_secrets(
 
 def explain_withheld(failed: Failed, spec: Mapping[str, Any], environ: Mapping[str, str]) -> Failed:
     """Treat a tool's failure as missing credentials if the unit requests a variable that CI withholds from this job."""
-    env, withheld = spec.get("env", {}), environ.get(WITHHELD_VARIABLES, "").split()
+    env = spec.get("env", {})
+    withheld = environ.get(WITHHELD_VARIABLES, "").split()
     requested = (*env.get("passthrough", ()), *env.get("optional", ()))
     names = [
         "secrets" if name == "*" else name
@@ -258,7 +260,8 @@ def check_admission(
 def denied_requests(spec: Mapping[str, Any], admission: Admission, keys: Collection[str] = ()) -> list[str]:
     """List the variables and secrets in a spec's `env`, and the secrets in `keys`, that are not admitted."""
     env = spec.get("env", {})
-    entries, secrets = (*env.get("passthrough", ()), *env.get("optional", ())), env.get("secrets", {}).values()
+    entries = (*env.get("passthrough", ()), *env.get("optional", ()))
+    secrets = env.get("secrets", {}).values()
     denied = [f"variable {entry}" for entry in entries if not covers(admission.passthrough, entry)]
     return denied + [f"secret {key}" for key in (*secrets, *keys) if not _admits(admission.secrets, key)]
 

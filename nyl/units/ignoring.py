@@ -83,14 +83,16 @@ def _with_parents(path: str) -> Iterator[str]:
 
 
 def _to_regex(pattern: str) -> str:
-    regex, rest = "", pattern
+    regex = ""
+    rest = pattern
     while rest:
         globstar = _GLOBSTAR.match(rest)
         if globstar is not None:
             rest = rest[globstar.end() :]
             regex += "(?:.*/)?" if rest else ".*"
             continue
-        character, rest = rest[0], rest[1:]
+        character = rest[0]
+        rest = rest[1:]
         match character:
             case "*":
                 regex += "[^/]*"
@@ -102,7 +104,8 @@ def _to_regex(pattern: str) -> str:
             case "\\":
                 if not rest:
                     raise ValueError("ends with a backslash")
-                regex, rest = regex + re.escape(rest[0]), rest[1:]
+                regex = regex + re.escape(rest[0])
+                rest = rest[1:]
             case _:
                 regex += f"\\{character}" if character in _ESCAPED or character in "]^" else character
     return rf"(?s:{regex})\Z"

@@ -125,7 +125,8 @@ class SourceTree:
 
     def read(self, path: str) -> bytes | None:
         """Read a file, following symlinks. Returns None if the path is not a file."""
-        oid, content = self._blob(path), self._filtered_content(path)
+        oid = self._blob(path)
+        content = self._filtered_content(path)
         return content if oid is None or content is not None else self.read_blobs([oid])[oid]
 
     def parse(self, namespace: str, paths: Iterable[str], parser: Callable[[bytes], Any]) -> dict[str, Any]:
@@ -152,7 +153,8 @@ class SourceTree:
         """Return `compute()`, cached on disk by commit and `key`. The key and the result must be JSON data."""
         if not self.commit:
             return compute()
-        table, name = self.table(namespace), digest([self.commit, key])
+        table = self.table(namespace)
+        name = digest([self.commit, key])
         data = table.get(name)
         if data is None:
             # `compute` can also read other trees, such as the project's variable files for a remote module.

@@ -348,9 +348,12 @@ class Excerpt:
         data = self.rest + chunk
         end = data.rfind(b"\n", 0, self._room) + 1
         if len(data) <= self._room:
-            self._room, self.rest = self._room - end, data[end:]
+            self._room = self._room - end
+            self.rest = data[end:]
             return data[:end]
-        self.truncated, self._room, self.rest = True, self._limit, b""
+        self.truncated = True
+        self._room = self._limit
+        self.rest = b""
         return data[:end] + self._headings(data[end:])
 
     def _headings(self, chunk: bytes) -> bytes:

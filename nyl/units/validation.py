@@ -251,7 +251,8 @@ def validate_native(unit: ResolvedUnit, answer: object) -> NativeOutcome:
         return _check_failure(unit, answer)
     if not isinstance(answer, NativeCommand):
         raise _unexpected_type(unit, answer)
-    argv, variables = tuple(answer.argv), dict(answer.variables)
+    argv = tuple(answer.argv)
+    variables = dict(answer.variables)
     if not argv or not all(isinstance(word, str) for word in (*argv, *variables, *variables.values())):
         raise InvalidOutcome(f"the {unit.kind} driver returned a command that is empty or contains non-string values")
     return NativeCommand(argv, variables, answer.cwd, dict(answer.keeps), answer.state_version)
@@ -456,17 +457,21 @@ def _check_attestations(unit: ResolvedUnit, context: UnitContext, reported: obje
         message = f"The attestations of unit {unit.name} were ignored because {reason}."
         _warn(context, Code.ATTESTATION_IGNORED, message, 'report one JSON object, such as {"smoke": "pass"}')
         return {}
-    accepted, allowed = {}, declared_names(unit.spec, external=False)
+    accepted = {}
+    allowed = declared_names(unit.spec, external=False)
     for name, result in reported.items():
         if name in allowed and _is_result(result):
             accepted[str(name)] = AttestationResult(result).value
             continue
         if name in allowed:
-            problem, fix = "its result is invalid", 'report "pass" or "fail"'
+            problem = "its result is invalid"
+            fix = 'report "pass" or "fail"'
         elif name in declared_names(unit.spec):
-            problem, fix = "it is external", "record it with `nyl attest`, or remove `from: external`"
+            problem = "it is external"
+            fix = "record it with `nyl attest`, or remove `from: external`"
         else:
-            problem, fix = "it is not declared", did_you_mean(str(name), allowed, "add it to `spec.attestations`")
+            problem = "it is not declared"
+            fix = did_you_mean(str(name), allowed, "add it to `spec.attestations`")
         label = f"{name} ({result})" if _is_result(result) else name
         message = f"Attestation {label} of unit {unit.name} was ignored because {problem}."
         _warn(context, Code.ATTESTATION_IGNORED, message, fix)

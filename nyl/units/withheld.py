@@ -116,7 +116,8 @@ class Start(Struct, frozen=True):
         receipt: ReceiptFacts | None,
     ) -> "Start":
         """Collect the facts for a unit. `declared` has the names of all variables that GitHub secrets supply."""
-        secrets, lacking = requested_variables(spec, declared), withheld_secrets(spec, environ, declared, receipt)
+        secrets = requested_variables(spec, declared)
+        lacking = withheld_secrets(spec, environ, declared, receipt)
         return cls(spec, runner_variables(spec, environ), operation, arguments, secrets, lacking)
 
     def failure(self, unused: Collection[str]) -> Failed | None:
@@ -180,7 +181,8 @@ def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dic
 
 def withheld_targets(spec: Mapping[str, Any], environ: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield the withheld variables that select a cluster or account, unless the unit selects its own."""
-    runner, env = runner_variables(spec, environ), spec.get("env", {})
+    runner = runner_variables(spec, environ)
+    env = spec.get("env", {})
     assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
     listed = (*env.get("passthrough", ()), *env.get("optional", ()))
     for target, names in _TARGETS.items():

@@ -114,7 +114,8 @@ def _checkout(bench: Bench, files: dict[str, str]) -> tuple[Sample, Sample]:
     world.git("repack", "-adq", "--window=0")  # packed as in a clone, but without deltas between the repeated files
     world.reconcile().once()
     clone = world.folder / "clone"
-    added, plain = [], []
+    added = []
+    plain = []
     for _ in range(bench.rounds * 2):
         full, partial = (world.reconcile("--unit", mode, "--reapply", "--reason", "bench").once() for mode in modes)
         added.append(Sample(full.seconds - partial.seconds, 0, full.cpu - partial.cpu))
@@ -166,7 +167,8 @@ def hooks(bench: Bench) -> Iterator[Row]:
     world = NylWorld.lay(bench.folder / "hooks", bench.nyl, 100)
     world.program("hooks", "install").once()
     imports = (str(bench.nyl.parent / "python"), "-c", "import yaml, jinja2, jsonschema")
-    needed, taken = [], []
+    needed = []
+    taken = []
     for _ in range(bench.rounds * 2):  # in turns, so that a machine that is busy for a while slows both
         needed.append(Program(imports, world.work, world.environ).once())
         world.commit_to_push("units/u0001.yaml")
@@ -270,7 +272,8 @@ def main() -> int:
     tmpfs = Path("/dev/shm")
     folder = Path(tempfile.mkdtemp(prefix="nyl-bench-", dir=tmpfs if tmpfs.is_dir() else None))
     try:
-        nyl, yardsticks = install_nyl(folder), options.yardsticks.resolve()
+        nyl = install_nyl(folder)
+        yardsticks = options.yardsticks.resolve()
         bench = Bench(folder, yardsticks, nyl, options.units, options.rounds, options.peers, options.release)
         for group in dict.fromkeys(options.only or PAGE):
             results[group] = list(BENCHMARKS[group](bench))

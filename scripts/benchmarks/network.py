@@ -95,9 +95,11 @@ def _many_protected_refs(world: NylWorld) -> Iterator[_Job]:
 
 def _add_commits(world: NylWorld, parent: str, refs: Sequence[str]) -> None:
     """Add a sequence of commits to the remote, one per entry of `refs`. Random messages give them a realistic size."""
-    generator, commits = random.Random(parent), []
+    generator = random.Random(parent)
+    commits = []
     for mark, ref in enumerate(refs, 1):
-        message, base = generator.randbytes(400).hex(), f":{mark - 1}" if mark > 1 else f"{parent}^0"
+        message = generator.randbytes(400).hex()
+        base = f":{mark - 1}" if mark > 1 else f"{parent}^0"
         commits.append(
             f"commit {ref}\nmark :{mark}\ncommitter Benchmark <bench@example.com> now\n"
             f"data {len(message)}\n{message}\nfrom {base}\n"
@@ -109,7 +111,8 @@ def _add_commits(world: NylWorld, parent: str, refs: Sequence[str]) -> None:
 def _measure(bench: Bench, world: NylWorld, server: HttpGit, job: _Job) -> Iterator[Row]:
     """Run a job from new clones, restoring the remote after each round."""
     remote, backup, clone = (world.folder / name for name in ("remote.git", "backup.git", "clone"))
-    samples, baselines = [], []
+    samples = []
+    baselines = []
     for _ in range(bench.rounds):
         shutil.copytree(remote, backup)
         world.git("clone", "-q", "--depth=1", server.url("remote.git"), str(clone))

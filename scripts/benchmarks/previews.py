@@ -49,7 +49,8 @@ def _reconciles(world: NylWorld, server: HttpGit) -> Iterator[tuple[str, int]]:
 def _add_previews(world: NylWorld) -> None:
     """Deploy one preview, and copy its state under the other names, because 200 deployments would take minutes."""
     world.program("preview", "up", "pr-0").once()
-    original, commits = f"{PREVIEW_REFS}pr-0", []
+    original = f"{PREVIEW_REFS}pr-0"
+    commits = []
     paths = world.git_output("-C", "../remote.git", "ls-tree", "-r", "--name-only", original).splitlines()
     files = {path: world.git_output("-C", "../remote.git", "show", f"{original}:{path}") for path in paths}
     for name in (f"pr-{number}" for number in range(1, _PREVIEWS)):

@@ -20,7 +20,8 @@ _BRANCH = "edit-readme"
 def pull_request(bench: Bench) -> Iterator[Row]:
     """A pull request's validate and plan with a restored cache: megabytes of modules against tiny ones."""
     roots = bench.units // 5
-    large, tiny = _PullRequest(bench, roots, LARGE_ROOT), _PullRequest(bench, roots, 1)
+    large = _PullRequest(bench, roots, LARGE_ROOT)
+    tiny = _PullRequest(bench, roots, 1)
     samples: dict[_PullRequest, list[Sample]] = {large: [], tiny: []}
     for number in range(bench.rounds):
         for project in rotated(list(samples), number):
@@ -35,7 +36,8 @@ class _PullRequest:
     def __init__(self, bench: Bench, roots: int, resources: int) -> None:
         world = lay_roots(bench.folder / f"pull-{resources}", bench.nyl, roots, _ENVIRONMENTS, resources=resources)
         record_as_applied(world, _ENVIRONMENTS)
-        self._world, self._roots = world, roots
+        self._world = world
+        self._roots = roots
         self._runner = replace(world, folder=world.folder / "runner")
         self._saved = world.folder / "saved-cache"
         self.megabytes = sum(file.stat().st_size for file in world.work.glob("*/*/*.tf")) / 1e6

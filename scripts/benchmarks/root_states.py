@@ -21,7 +21,8 @@ def record_as_applied(world: NylWorld, environments: Sequence[str]) -> None:
     roots = sorted(path.name for path in (world.work / "roots").iterdir())
     applied = _AppliedRoot(world, environments[-1], roots[0])
     for environment in environments:
-        desired, observed = {"desired/environment.yaml": applied.environment_record(environment)}, {}
+        desired = {"desired/environment.yaml": applied.environment_record(environment)}
+        observed = {}
         for root in roots:
             desired[f"desired/units/{root}.yaml"], observed[f"observed/units/{root}.yaml"] = applied.unit_records(
                 environment, root
@@ -34,10 +35,13 @@ class _AppliedRoot:
     """The records of one real execution, as templates."""
 
     def __init__(self, world: NylWorld, environment: str, root: str) -> None:
-        self._world, self._environment, self._root = world, environment, root
+        self._world = world
+        self._environment = environment
+        self._root = root
         world.program("reconcile", "-e", environment, "--unit", root).once()
         self._record = self._read("desired", "environment")
-        self._desired, self._observed = self._read("desired", f"units/{root}"), self._read("observed", f"units/{root}")
+        self._desired = self._read("desired", f"units/{root}")
+        self._observed = self._read("observed", f"units/{root}")
         origin = codec.Origin("", root)
         self._unit = codec.decode(codec.DESIRED_UNIT, codec.parse(self._desired.encode(), origin), origin)
 

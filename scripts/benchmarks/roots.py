@@ -40,7 +40,8 @@ def roots(bench: Bench) -> Iterator[Row]:
     for count, names in ((bench.units // 5, ["bench"]), (bench.units // 50, environment_names(_ENVIRONMENTS))):
         world = lay_roots(bench.folder / "roots", bench.nyl, count, names)
         world.program("hooks", "install").once()
-        validations, hooks = [], []
+        validations = []
+        hooks = []
         for _ in range(bench.rounds + 1):  # the first round fills the cache
             world.commit_to_push("README.md")
             hooks.append(world.pre_push().once())
@@ -54,7 +55,8 @@ def root_growth(bench: Bench) -> Iterator[Row]:
     fewer = bench.units // _FACTOR
     small = dict(_cold_jobs(bench, fewer))
     for job, large in _cold_jobs(bench, bench.units):
-        name, against = f"{job}, {bench.units} roots in {_ENVIRONMENTS} environments", f"{fewer} roots"
+        name = f"{job}, {bench.units} roots in {_ENVIRONMENTS} environments"
+        against = f"{fewer} roots"
         yield bench.cpu_ratio(name, large, against, small[job])
         yield bench.memory_ratio(name, large, against, small[job], _FACTOR)
 

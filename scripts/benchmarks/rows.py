@@ -60,7 +60,8 @@ class Bench:
 
     def memory_ratio(self, job: str, sample: Sample, against: str, other: Sample, goal: float) -> Row:
         """Return a row with the ratio of two memory peaks."""
-        value, baseline = f"{sample.mebibytes:.1f} MiB", f"{other.mebibytes:.1f} MiB"
+        value = f"{sample.mebibytes:.1f} MiB"
+        baseline = f"{other.mebibytes:.1f} MiB"
         return Row(f"{job}, memory", value, against, sample.mebibytes / other.mebibytes, goal, baseline)
 
     def count(self, job: str, value: float, goal: float = math.inf, unit: str = "") -> Row:

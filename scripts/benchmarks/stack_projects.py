@@ -107,7 +107,9 @@ class StackProject(ABC):
 
     def measure(self, step: Step) -> Cost:
         """Run a step in a new clone with an empty home directory. Exit if its result is wrong."""
-        world, servers, job = self._world, self._servers, self._world.folder / "job"
+        world = self._world
+        servers = self._servers
+        job = self._world.folder / "job"
         if step is Step.PLAN_ONE:
             world.write(self._root(self._stacks[-1], _CHANGED))
             world.push("Change one stack")

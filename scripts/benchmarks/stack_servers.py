@@ -90,12 +90,14 @@ def _publish(mirror: ChartServer, name: str) -> Provider:
     if directory is None:
         sys.exit(f"the provider {name} was not found; install it with scripts/tools")
     version, platform = directory.parts[-2:]
-    packed, listing = io.BytesIO(), ""
+    packed = io.BytesIO()
+    listing = ""
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
         for file in sorted(directory.iterdir()):
             archive.write(file, file.name)
             listing += f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n"
-    h1, zh = _h1(listing.encode()), f"zh:{hashlib.sha256(packed.getvalue()).hexdigest()}"
+    h1 = _h1(listing.encode())
+    zh = f"zh:{hashlib.sha256(packed.getvalue()).hexdigest()}"
     documents = {
         "index": {"versions": {version: {}}},
         version: {"archives": {platform: {"url": "provider.zip", "hashes": [h1]}}},

@@ -5,7 +5,8 @@ from collections.abc import Iterable, Sequence
 
 from scripts.benchmarks.rows import Row
 
-TERRAGRUNT, TERRAGRUNT_SAVED = "terragrunt", "terragrunt-saved"
+TERRAGRUNT = "terragrunt"
+TERRAGRUNT_SAVED = "terragrunt-saved"
 """Rows with these baselines form the first table."""
 
 

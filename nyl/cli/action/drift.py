@@ -28,10 +28,12 @@ def report_drift(
 ) -> None:
     """Create, update or close the issue. Log errors without failing the step."""
     try:
-        found, context = drift_findings(document, exit), ActionsContext.from_environ(process.environ)
+        found = drift_findings(document, exit)
+        context = ActionsContext.from_environ(process.environ)
         if found is None or context is None:
             return
-        environment, folder = inputs.environments[0], _project_directory(inputs, process)
+        environment = inputs.environments[0]
+        folder = _project_directory(inputs, process)
         title = f"Drift in {environment}" + ("" if folder == "." else f" ({folder})")
         report = IssueReport(f"drift {environment} {folder}", title, found, markdown, context.run_url)
         github = api_client(inputs.token, context, process)

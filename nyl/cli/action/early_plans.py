@@ -57,7 +57,8 @@ def plan_stages(inputs: ActionInputs, directory: Path, process: Surroundings) ->
     snapshots = _read_states(stages, process)
     deployment = _read_deployment(stages, snapshots, process)
     units_of = cache(partial(_read_units, snapshots, process))
-    plans, decided = directory / "plans", dict[str, Jobs]()
+    plans = directory / "plans"
+    decided = dict[str, Jobs]()
     plans.mkdir()
     for name in (name for stage in deployment.stages for name in stage):
         if inputs.environments and name not in inputs.environments:

@@ -70,7 +70,8 @@ def _push_adds(workspace: Workspace, name: str, base: str) -> bool:
     """Read the facts for `is_added`. Raises the errors of the project at commit `base`."""
     if not base or not SourceRemote(workspace).has_commit(base):
         return False
-    before, states = workspace.project_at(base).environments, States(workspace)
+    before = workspace.project_at(base).environments
+    states = States(workspace)
     history = recent_commits(own_remote(workspace), base, _SEARCHED_COMMITS)
     declared = (each.name for commit in history for each in workspace.environments_at(commit))
     removed = [environment for each, environment in before.items() if each not in workspace.worktree.environments]

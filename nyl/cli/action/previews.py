@@ -151,7 +151,8 @@ def _write_comments(
                 text = removal_comment(match[0], report, result(section_file(markdown, match[0])), has_expired=True)
                 post(CommentTarget(context.repository, int(match[1])), text)
     elif request.is_open:
-        name, head = _name(request), request.head_sha or ""
+        name = _name(request)
+        head = request.head_sha or ""
         lacks_template = document["exit"] == Exit.ERROR and _lacks_template(process)
         mask = _mask(name, process)
         text = deployment_comment(name, document, result(markdown), mask, head=head, lacks_template=lacks_template)

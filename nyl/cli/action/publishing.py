@@ -137,7 +137,8 @@ def publish_refusal(error: NylError, environ: Mapping[str, str]) -> Exit:
     """Publish an error that prevented the command from starting, and return its exit code."""
     report = Report(ReportKind.OPERATION, diagnostics=error.diagnostics, operation="action-run")
     report = with_workflow_fixes(report, environ)
-    exit_code, markdown = emit(report, Form.TEXT), summary_in(environ, report)
+    exit_code = emit(report, Form.TEXT)
+    markdown = summary_in(environ, report)
     step = _StepReport(exit_code, WrittenReport(diagnostics=report.diagnostics), markdown, markdown)
     _annotate(step)
     _write_outputs(step, None, environ)
@@ -261,10 +262,8 @@ def _skip_if_superseded(inputs: ActionInputs, step: _StepReport, process: Surrou
         return step
     text = f"A newer commit supersedes this run, and its run continues the deployment: {reason}"
     write_out(f"{workflow_command('notice', text, title=Code.SOURCE_SUPERSEDED.value)}\n")
-    note, ran = (
-        f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n",
-        step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE,
-    )
+    note = f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n"
+    ran = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
     others = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
     return replace(
         step,
@@ -310,10 +309,12 @@ def _with_approval_steps(
     """Add the digests of the waiting units, and the plans that only the plan file contains."""
     if not any(any(waiting_units(section["units"], {})) for section in document["environments"].values()):
         return step
-    url, context = approve_workflow_url(process.environ), markdown_context(process.environ)
+    url = approve_workflow_url(process.environ)
+    context = markdown_context(process.environ)
     origin = from_branch(context, url, context.branch)
     planned = planned_units(inputs, texts=True) if inputs.plan_file else {}
-    steps, units = list[str](), list[WaitingUnit]()
+    steps = list[str]()
+    units = list[WaitingUnit]()
     for environment, section in document["environments"].items():
         if waiting := list(waiting_units(section["units"], planned.get(environment, {}))):
             steps.append(approval_steps(url, environment, waiting, origin))

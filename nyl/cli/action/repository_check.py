@@ -29,9 +29,11 @@ _BRANCHES = "refs/heads/"
 
 def check_repository(workspace: Workspace, repository: str | None, server_url: str | None) -> Report:
     """Report every problem and every unreadable setting. Raises the project's errors and client errors."""
-    project, environ = workspace.worktree, workspace.environ
+    project = workspace.worktree
+    environ = workspace.environ
     server = server_url or environ.get("GITHUB_SERVER_URL") or GITHUB_COM
-    api_url, token = configured_api_url(environ, server_url), token_of(environ)
+    api_url = configured_api_url(environ, server_url)
+    token = token_of(environ)
     name = repository or _name_on(server, project_url(workspace.repository) or "")
     if name is None:
         raise NylError(
@@ -43,8 +45,10 @@ def check_repository(workspace: Workspace, repository: str | None, server_url: s
         fix = "run `GITHUB_TOKEN=$(gh auth token) nyl github check`, or set GITHUB_TOKEN to another token"
         raise NylError(Code.GITHUB_CONTEXT, "No GitHub API token is set.", fix)
     github = GitHub(Access(api_url, token), workspace.clock, lambda text: workspace.progress(None, text))
-    reader, settings = SettingsReader(github, checked_repository(name)), project.config.github
-    facts, names = reader.facts(), sorted(project.environments)
+    reader = SettingsReader(github, checked_repository(name))
+    settings = project.config.github
+    facts = reader.facts()
+    names = sorted(project.environments)
     production = production_environments(settings, {name: project.environments[name].labels for name in names})
     states = {name: project.environments[name].state for name in names}
     remote = shlex.quote(remote_name(workspace.repository) or "origin")
@@ -76,7 +80,8 @@ def check_text(report: Report) -> str:
     if "repository" not in report.details:
         return ""
     codes = [diagnostic.code for diagnostic in report.diagnostics]
-    problems, unchecked = codes.count(Code.GITHUB_SETTING), codes.count(Code.GITHUB_UNCHECKED)
+    problems = codes.count(Code.GITHUB_SETTING)
+    unchecked = codes.count(Code.GITHUB_UNCHECKED)
     summary = f"{problems or 'no'} problem{'' if problems == 1 else 's'} found"
     if unchecked:
         summary += f"; {unchecked} setting{'' if unchecked == 1 else 's'} could not be checked"

@@ -164,7 +164,8 @@ class MergedPlans:
             runs = {unit: LastRun(run.time) for unit, run in runs.items()}  # a pin is older than the commit that set it
         commits = _branch_commits(self._workspace)
         since = {unit: _commits_since(commits, run) for unit, run in runs.items()}
-        ids, seen = [commit.id for commit in commits], dict.fromkeys(wanted, ShownUnit())
+        ids = [commit.id for commit in commits]
+        seen = dict.fromkeys(wanted, ShownUnit())
         for index, commit in enumerate(ids[:_MAX_COMMITS]):
             units = [unit for unit in wanted if commit in since[unit] and not seen[unit].covers(wanted[unit].changes)]
             if not units:
@@ -190,7 +191,8 @@ class MergedPlans:
                         yield unit, shown, section.replacements.get(unit, Replacements())
 
     def _is_overwritten(self, request: PullRequest, commits: Sequence[str], index: int) -> bool:
-        later, earlier = commits[:index], commits[index + 1 :]
+        later = commits[:index]
+        earlier = commits[index + 1 :]
         if not later or not earlier:
             return False
         rebased = list(takewhile(lambda commit: request in self._requests(commit), earlier[:-1]))
@@ -209,12 +211,15 @@ def _merging(requests: Sequence[PullRequest], commit: str, repository: str) -> l
 def _with_digests(inputs: ActionInputs, planned: _Planned) -> tuple[ActionInputs, dict[str, ShownUnit]]:
     """Treat each digest in `approve` as a plan that was seen. The digest of a teardown also allows that teardown."""
     [environment] = inputs.environments
-    approvals, teardowns, shown = list[str](), list[str](), dict[str, ShownUnit]()
+    approvals = list[str]()
+    teardowns = list[str]()
+    shown = dict[str, ShownUnit]()
     for approval in (named for text in inputs.approve for named in _with_unit(text, planned)):
         name, _, digest = approval.partition("=")
         unit = name.removeprefix(f"{environment}/")
         entry = planned.get(unit, {})
-        is_planned, leaves = digest == approval_digest(entry), entry.get("action") == Action.TEARDOWN
+        is_planned = digest == approval_digest(entry)
+        leaves = entry.get("action") == Action.TEARDOWN
         identifies_inputs = is_planned and "changeDigest" not in entry
         approvals.append(name if identifies_inputs else approval)
         if is_digest(digest):
@@ -318,7 +323,8 @@ def _last_runs(store: StateStore, names: Mapping[str, Set[str]]) -> dict[str, La
 
 def _branch_commits(workspace: Workspace) -> list[Commit]:
     """Return HEAD and its first parents, newest first. Raises NYL-REMOTE-UNAVAILABLE."""
-    head, lines = str(workspace.head), list[str]()
+    head = str(workspace.head)
+    lines = list[str]()
     for _ in deepening(own_remote(workspace), head):
         listing = workspace.repository.checked(
             "rev-list", "--first-parent", "--timestamp", f"-{_MAX_COMMITS + 1}", head

@@ -173,7 +173,8 @@ def _withheld_variables(inputs: ActionInputs, process: Surroundings) -> list[str
 
     Only a job behind the gate receives a GitHub environment's secrets and variables.
     """
-    environ, request = process.environ, None
+    environ = process.environ
+    request = None
     with suppress(NylError):  # the command reports it
         context = ActionsContext.from_environ(environ)
         request = context.pull_request if context else None
@@ -246,7 +247,8 @@ def _export_token(inputs: ActionInputs) -> None:
 
 def _author(inputs: ActionInputs, process: Surroundings) -> str | None:
     """Return the workflow's actor as the commit author if Git has no identity."""
-    actor, number = process.environ.get("GITHUB_ACTOR"), process.environ.get("GITHUB_ACTOR_ID")
+    actor = process.environ.get("GITHUB_ACTOR")
+    number = process.environ.get("GITHUB_ACTOR_ID")
     if inputs.operation not in WRITING or not actor or not number or _has_git_identity(process):
         return None
     host = (process.environ.get("GITHUB_SERVER_URL") or "https://github.com").partition("://")[2].rstrip("/")

@@ -123,7 +123,8 @@ def is_added(name: str, declared_before: Iterable[str], removed_units: Iterable[
 
 def stage_order(project: Project, report: Report) -> tuple[str, ...]:
     """Order a plan's environments by stage. Unless nyl.toml sets the stages, PromotionPaths order them too."""
-    settings, environments = project.config.github, project.environments
+    settings = project.config.github
+    environments = project.environments
     producers = {name: set[str]() for name in environments}
     for section in report.environments:
         foreign = (node.partition("/")[0] for node in (section.graph.nodes if section.graph else ()) if "/" in node)

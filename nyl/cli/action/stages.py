@@ -82,8 +82,11 @@ def wait_for_runs(environment: str, limit: timedelta, process: Surroundings) -> 
     A run records its results when it ends, so a plan made before then may miss them and skip the deployment. A run that
     starts later finds the newer commit on the branch, and stops if that commit undoes its work.
     """
-    store, clock = state_of(open_workspace(process), environment), process.clock
-    deadline, pause, reported = clock.now() + limit, _FIRST_PAUSE_SECONDS, ""
+    store = state_of(open_workspace(process), environment)
+    clock = process.clock
+    deadline = clock.now() + limit
+    pause = _FIRST_PAUSE_SECONDS
+    reported = ""
     while True:
         try:
             snapshot = store.read()
@@ -108,7 +111,8 @@ def wait_for_runs(environment: str, limit: timedelta, process: Surroundings) -> 
         if run != reported:
             write_out(f"Waiting for {run} in {environment}.\n")
         clock.sleep(pause)
-        pause, reported = min(2 * pause, _LONGEST_PAUSE_SECONDS), run
+        pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
+        reported = run
 
 
 def superseded_reason(
@@ -150,7 +154,8 @@ def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
         return
     if not (names := _following_environments(inputs, context, process)):
         return
-    workspace, branch = open_workspace(process), context.ref.removeprefix(_BRANCHES)
+    workspace = open_workspace(process)
+    branch = context.ref.removeprefix(_BRANCHES)
     for tip in SourceRemote(workspace).tips(_BRANCHES + context.default_branch).values():
         for declared in workspace.environments_at(tip):
             if declared.name in names and declared.source.followed_name != branch:

@@ -117,7 +117,9 @@ def update_text(report: Report) -> str:
 
 
 def _preview_problems(project: Project, settings: GitHubSettings) -> Iterator[Diagnostic]:
-    templates, chosen, location = project.templates, settings.preview.template, Location(project.config.file)
+    templates = project.templates
+    chosen = settings.preview.template
+    location = Location(project.config.file)
     if chosen is not None and chosen not in templates:
         message = f"`github.preview.template` refers to the unknown EnvironmentTemplate {chosen}."
         fix = f"remove the setting, or correct it: {suggest(chosen, templates, 'EnvironmentTemplate')}"
@@ -137,7 +139,8 @@ def _release_branches(workspace: Workspace) -> tuple[str, ...]:
     A revision may be a tag, whose environment no push would deploy. It therefore counts only if the clone has such a
     branch, or if the workflows already list it.
     """
-    repository, previous = workspace.repository, generation_options(github_files(workspace.root))
+    repository = workspace.repository
+    previous = generation_options(github_files(workspace.root))
     environments = workspace.worktree.environments.values()
     followed = {environment.source.followed_name for environment in environments}
     names = filter(None, followed - {known_default_branch(repository, previous.branch)})

@@ -49,7 +49,8 @@ def with_applications(
 
 def discovery_text(report: Report, units_text: Callable[[Report], str]) -> str:
     """Describe the units and the Applications, omitting a part that found nothing."""
-    applications, files = report.details["applications"], report.details["applicationFiles"]
+    applications = report.details["applications"]
+    files = report.details["applicationFiles"]
     if not applications:
         return units_text(report)
     others = [path for path in report.details["written"] if path not in files]

@@ -44,7 +44,8 @@ def _text(report: "Report") -> str:
     lines = [f"{what:8}{title_of(key)}\n" for what in ("added", "changed", "removed") for key in report.details[what]]
     if lines:
         return "".join(lines)
-    folder, count = report.details["folder"], report.details["captured"]
+    folder = report.details["folder"]
+    count = report.details["captured"]
     if not count:
         return "no remote sources to vendor\n"
     return f"{folder} is up to date ({count} vendored)\n"

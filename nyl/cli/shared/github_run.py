@@ -129,7 +129,8 @@ def reporting_approvers(act: "Act") -> "Act":
     def reporting(workspace: "Workspace") -> "Report":
         if _VARIABLE not in workspace.environ:
             return act(workspace)
-        warnings, listener = list[Diagnostic](), workspace.listener
+        warnings = list[Diagnostic]()
+        listener = workspace.listener
 
         def listen(event: "Event") -> None:
             if isinstance(event, Diagnostic) and event.code is Code.APPROVERS_UNKNOWN:

@@ -144,7 +144,8 @@ def run_operation(
         report = _error_report(kind, view, error, operation)
     received: Sequence[Diagnostic] = collector.diagnostics if collector else ()
     if works_locally():
-        report, received = local_report(report), local_diagnostics(received)
+        report = local_report(report)
+        received = local_diagnostics(received)
     if view.is_interactive and view.summary is None and kind in _RESULT_KINDS:
         from nyl.report.summaries import result_summary
         from nyl.report.terminal_layout import terminal_chunks

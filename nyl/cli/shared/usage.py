@@ -84,8 +84,10 @@ def usage_diagnostic(error: click.ClickException, arguments: Sequence[str]) -> D
     if context is None:
         return Diagnostic(Code.USAGE, error.format_message(), "see `nyl --help`")
     words = list(arguments[: arguments.index("--")] if "--" in arguments else arguments)
-    message, path = error.format_message(), context.command_path
-    name, selection = path.partition(" ")[2], _selection(words)
+    message = error.format_message()
+    path = context.command_path
+    name = path.partition(" ")[2]
+    selection = _selection(words)
     habit = _COMMANDS.get(f"{name} {error.name}".strip()) if isinstance(error, UnknownCommand) else None
     if name in _KUBERNETES_COMMANDS and (selection or all(word[:1] == "-" for word in words if word != name)):
         habit = f"{_KUBERNETES_COMMANDS[name]}; `{path}` takes the file of a Kubernetes Release"
@@ -112,7 +114,8 @@ def _unknown_options(context: click.Context, words: Sequence[str]) -> list[str]:
 
 
 def _suggestion(error: click.ClickException, context: click.Context, words: Sequence[str]) -> str:
-    path, command = context.command_path, context.command
+    path = context.command_path
+    command = context.command
     if isinstance(error, UnknownCommand):
         if close := nearest(error.name, error.known):
             return f"run `{path} {close}`, or "

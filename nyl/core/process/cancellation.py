@@ -124,7 +124,9 @@ class WorkerPool:
                 cancellation.cancel()
             raise
         finally:
-            threads, self._threads, self._owners = self._threads, None, {}
+            threads = self._threads
+            self._threads = None
+            self._owners = {}
             if threads is not None:
                 threads.shutdown(cancel_futures=True)
             for job in jobs.values():

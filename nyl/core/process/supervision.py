@@ -16,7 +16,10 @@ from nyl.core.process.cancellation import CANCELLING_SIGNALS, CancellationToken
 from nyl.core.tool_result import ToolResult
 
 _PROC = Path("/proc")
-_STATE, _PARENT, _GROUP, _FLAGS = 0, 1, 2, 6
+_STATE = 0
+_PARENT = 1
+_GROUP = 2
+_FLAGS = 6
 _PF_FORKNOEXEC = 0x40
 
 

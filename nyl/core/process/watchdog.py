@@ -71,7 +71,8 @@ def open_pipe(reading: ExitStack, writing: ExitStack | None = None) -> tuple[int
 
 def _take_over(deadline: str, grace: str, *arguments: str) -> None:
     """Supervise the tool of a killed nyl. `arguments` are the descriptors of its output, then its process ID."""
-    streams, pid = [int(stream) for stream in arguments[:-1]], arguments[-1]
+    streams = [int(stream) for stream in arguments[:-1]]
+    pid = arguments[-1]
     end = float(deadline) if deadline else time.monotonic() + _DEFAULT_TIMEOUT_SECONDS
     if not pid:  # nyl was killed while it started the tool
         _discard(streams, end + float(grace))

@@ -146,7 +146,8 @@ class Reader:
             if key in key_events and self._on_duplicate is not None:
                 self._on_duplicate(key, _line(event) + self._offset)
             elif key in key_events:
-                first, again = _line(key_events[key]) + self._offset, _line(event) + self._offset
+                first = _line(key_events[key]) + self._offset
+                again = _line(event) + self._offset
                 self._reject(
                     f"duplicate key {key!r} on line {first} and line {again}",
                     _line(event),

@@ -167,7 +167,8 @@ class StoredRules(StrictRules):
 
 def exceeded_limit(value: Any) -> str | None:
     """Describe the limit that a value would exceed as a YAML file, if any."""
-    layer, nodes = [value], 1
+    layer = [value]
+    nodes = 1
     for _ in range(DEPTH_LIMIT + 1):
         mappings = [node for node in layer if isinstance(node, Mapping)]
         sequences = [node for node in layer if isinstance(node, list | tuple)]

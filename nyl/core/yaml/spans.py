@@ -44,7 +44,8 @@ def scan_spans(text: str) -> Iterator[Span]:
     """Yield the spans of a text in order."""
     position = depth = parent = 0
     while token := (_FLOW_TOKEN if depth else _BLOCK_TOKEN).search(text, position):
-        kind, (start, position) = token.lastgroup, token.span()
+        kind = token.lastgroup
+        (start, position) = token.span()
         is_key = _COLON.match(text, position) is not None
         if kind in ("open", "close", "document"):
             depth = {"open": depth + 1, "close": max(depth - 1, 0), "document": 0}[kind]
@@ -75,7 +76,8 @@ def join_surrogates(text: str) -> str:
     """Decode the surrogate pairs that JSON uses for emoji, which libyaml rejects. Valid YAML is returned unchanged."""
     if ("\\ud" not in text and "\\uD" not in text) or _is_valid(text):
         return text
-    parts, position = [], 0
+    parts = []
+    position = 0
     for span in scan_spans(text):
         if text[span.start] == '"':
             scalar = text[span.start : span.end]

@@ -64,7 +64,8 @@ def _comparison(workspace: Workspace, report: Report, base: str, prepare: _Prepa
             return False
         if commit != proposal:
             return True  # the environment does not follow the base branch, so both deploy the same commit
-        old, new = prepare(environment, base), prepare(environment, commit)
+        old = prepare(environment, base)
+        new = prepare(environment, commit)
         if _inputs(workspace, old, name) != _inputs(workspace, new, name):
             return False
         unit = new.units.get(name)

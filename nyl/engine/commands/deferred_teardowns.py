@@ -44,7 +44,8 @@ def finish_teardowns(
     }
     updated = {}
     for name in _consumers_first(states, deferred):
-        first, dependents = deferred[name], _dependents(states, name)
+        first = deferred[name]
+        dependents = _dependents(states, name)
         if request.deletions.dependents or any(not dependents(unit) for unit in _blocked(first)):
             updated[name] = _merge(first, run(name, _second_pass(request, first)))
     return updated

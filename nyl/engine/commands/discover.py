@@ -204,9 +204,11 @@ def discover(workspace: Workspace, request: DiscoverRequest) -> Report:
 
 def _find_modules(workspace: Workspace, directory: Path) -> _Modules:
     tree = worktree_source_tree(workspace)
-    roles, searched = classify_modules(tree), directory.relative_to(workspace.root.resolve())
+    roles = classify_modules(tree)
+    searched = directory.relative_to(workspace.root.resolve())
     failures: dict[str, AdoptionProblem] = {}
-    roots, units = [], [path for path, role in roles.items() if role is Role.TERRAGRUNT_UNIT]
+    roots = []
+    units = [path for path, role in roles.items() if role is Role.TERRAGRUNT_UNIT]
     for path in (path for path, role in roles.items() if not _skip_reason(path, role, ())):
         with _recording_failure(path, failures):
             roots.append(RootFacts(path, is_terragrunt=True) if path in units else read_root(tree, path))
@@ -253,7 +255,8 @@ def _proposal(
     deployments: Sequence[Deployment],
     created: Iterable[str],
 ) -> _Proposal:
-    tree, found = modules.tree, set(modules.found)
+    tree = modules.tree
+    found = set(modules.found)
     existing = list(existing_units(project, tree))
     covered = {unit.directory: unit.kind for unit in existing}
     detect_terragrunt = partial(terragrunt_kind, environ=workspace.environ)
@@ -343,7 +346,8 @@ def _drafts(
 ) -> Iterator[_Draft]:
     """Give the deployments with one pattern the same unit name and, if possible, the same file."""
     folder = directory_for(workspace, project, Editable.UNIT, [_ANY_NAME])
-    taken, sources = {unit.name for unit in project.units}, name_sources(deployments)
+    taken = {unit.name for unit in project.units}
+    sources = name_sources(deployments)
     names = unit_names(
         sources.values(), lambda name: name in taken or os.path.lexists(workspace.root / _file(folder, name))
     )
@@ -355,8 +359,10 @@ def _drafts(
         is_selected = [(pattern, each.environment) in chosen for each in family]
         if not any(is_selected):
             continue
-        name, placements = names[sources[pattern]], [placement_in(project, each.environment) for each in family]
-        labels, kinds = common_labels(placements), {each.kind for each in family if each.kind} or {fallback}
+        name = names[sources[pattern]]
+        placements = [placement_in(project, each.environment) for each in family]
+        labels = common_labels(placements)
+        kinds = {each.kind for each in family if each.kind} or {fallback}
         is_disjoint = all(
             sum(env.selects(each.labels) for each in placements) < 2 for env in project.environments.values()
         )
@@ -463,7 +469,8 @@ def _file(directory: str, unit: str) -> str:
 
 def _describe(group: Sequence[tuple[_Draft, ProposedUnit]], text: str) -> dict[str, object]:
     selected = [(draft, unit) for draft, unit in group if draft.is_selected]
-    (first, _), units = selected[0], [unit for _, unit in selected]
+    first, _ = selected[0]
+    units = [unit for _, unit in selected]
     reviews = dict.fromkeys(review for unit in units for review in unit.reviews)
     return {
         "name": first.name,

@@ -145,7 +145,8 @@ def credential_warnings(
 
     A proposal is planned where it is not deployed, so its runner need not have the credentials.
     """
-    workspace, prepared = invocation.workspace, survey.prepared
+    workspace = invocation.workspace
+    prepared = survey.prepared
     if prepared.source.is_proposal:
         return
     has_env_secrets = workspace.config.secrets.provider is SecretsProviderKind.ENV
@@ -178,7 +179,8 @@ def credential_warnings(
 
 def withheld_warnings(invocation: Invocation, survey: Survey, units: Iterable[UnitReport]) -> Iterator[Diagnostic]:
     """Warn about withheld variables for the units that may run, including those that have no plan."""
-    workspace, prepared = invocation.workspace, survey.prepared
+    workspace = invocation.workspace
+    prepared = survey.prepared
     for name in [row.unit for row in units if row.verdict in _EXECUTES or row.may_run]:
         from nyl.units.withheld import Choices, withheld_targets
 
@@ -195,10 +197,12 @@ def load_plan(plan: Planned | SpooledPlan) -> Planned:
 
 def plannable_executions(survey: Survey, units: Iterable[UnitReport]) -> dict[str, Plannable]:
     """Return the units that would execute or await approval and whose drivers support plans."""
-    prepared, changes = survey.prepared, dict[str, Plannable]()
+    prepared = survey.prepared
+    changes = dict[str, Plannable]()
     facts = RunFacts.preview(prepared.name, prepared.source)
     for name in [row.unit for row in units if row.verdict in _EXECUTES]:
-        unit, resolution = prepared.units[name], survey.resolutions[name]
+        unit = prepared.units[name]
+        resolution = survey.resolutions[name]
         spec = resolution.resolved_spec
         if spec is not None and Capability.PLAN in unit.driver.capabilities(spec):
             document = desired_document(facts, unit, resolution, survey.ledger.desired_of(name))
@@ -297,7 +301,8 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     prepared = survey.prepared
     place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
     receipt = replace(survey.ledger.facts_of(unit.name), drifted=resolution.decision.restores)
-    spec, inputs = resolution.resolved_spec or {}, resolution.inputs
+    spec = resolution.resolved_spec or {}
+    inputs = resolution.inputs
 
     def run_plan(context: "UnitContext") -> PlanOutcome:
         from nyl.units.execution import plan
@@ -336,7 +341,8 @@ def _needs_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedU
 def _teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Plannable | Failed:
     if isinstance(recorded, NylError):
         return Failed(FailureCategory.START, True, recorded.diagnostic.message.rstrip("."))
-    unit, document = recorded.unit, recorded.document
+    unit = recorded.unit
+    document = recorded.document
     receipt = deletions.ledger.facts_of(unit.name)
 
     def run_plan(context: "UnitContext") -> PlanOutcome:

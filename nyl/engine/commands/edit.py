@@ -113,7 +113,8 @@ def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], 
     `fixes` replaces their fixes, by code.
     """
     edited = workspace.project_of(EditedTree(workspace.worktree_files, edit))
-    folder, driver_of = workspace.project_folder, workspace.driver_of
+    folder = workspace.project_folder
+    driver_of = workspace.driver_of
     before = {(problem.code, problem.message) for problem in problems_of(workspace.worktree, folder, driver_of)}
     introduced = [
         problem

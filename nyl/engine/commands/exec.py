@@ -174,7 +174,8 @@ def run_unit_tool(
     from nyl.units.commands.steps import interruption_reason
     from nyl.units.execution import native, state_version
 
-    unit, document = recorded.unit, recorded.document
+    unit = recorded.unit
+    document = recorded.document
     resolved = unit.resolved(document.unit.environment, document.resolved_spec)
     progress(f"preparing the command for {unit.name}")
     command = native(unit.driver, resolved, context, receipt, arguments)

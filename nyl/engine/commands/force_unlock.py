@@ -95,7 +95,8 @@ def _check_idle(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> Non
     status = assess_lease(snapshot.lease, snapshot.runs, workspace.clock.now())
     if status.importable or status.holder is None:
         return
-    holder, environment = status.holder, snapshot.environment
+    holder = status.holder
+    environment = snapshot.environment
     run = snapshot.runs.get(holder.run)
     if unit in (*(run.record.executing if run else ()), *(snapshot.lease.executing if snapshot.lease else ())):
         raise NylError(

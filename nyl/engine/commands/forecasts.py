@@ -87,7 +87,8 @@ def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explan
     if resolution.resolved_spec is None or resolution.inputs is None:
         return Explanation(other=(resolution.decision.reason or "the unit is not resolved",))
     observed = ledger.observed_of(unit.name)
-    recorded, receipt = ledger.desired_of(unit.name), observed.receipt if observed else None
+    recorded = ledger.desired_of(unit.name)
+    receipt = observed.receipt if observed else None
     changed = changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, recorded, receipt)
     return changed or _incomparable(unit.name, ledger)
 
@@ -104,10 +105,12 @@ class Previews(Struct):
 
     def mark(self, plans: DriverPlans) -> None:
         """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
-        prepared, ledger = self.survey.prepared, self.survey.ledger
+        prepared = self.survey.prepared
+        ledger = self.survey.ledger
         own = own_inputs(self.invocation, prepared, None, self.survey.promotions)
         for name in prepared.order:
-            unit, resolution = prepared.units[name], self.survey.resolutions[name]
+            unit = prepared.units[name]
+            resolution = self.survey.resolutions[name]
             if plans.is_denied(name):
                 continue  # It will not run, so its consumers stay blocked.
             if resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
@@ -162,7 +165,8 @@ class Previews(Struct):
         """Plan one unit. Runs on a worker's thread and writes only that unit's row and forecast."""
         if change is None:
             return
-        name, outcome = change.unit.name, plan_unit(executor, change)
+        name = change.unit.name
+        outcome = plan_unit(executor, change)
         if isinstance(outcome, Failed):
             self._fail(name, outcome)
             return
@@ -171,7 +175,8 @@ class Previews(Struct):
         self._update(name, tool_warnings=planned.warnings, policies=executor.policy_results.get(name, ()))
         if not self._follows_unread_change(change.unit):
             self._update(name, resource_values=planned.values)
-        forecast, preview = self.forecasts[self._address(name)], self.rows[name].preview
+        forecast = self.forecasts[self._address(name)]
+        preview = self.rows[name].preview
         if preview and planned.assumed:
             self._update(name, preview=replace(preview, assumed=(*preview.assumed, *planned.assumed)))
         if forecast.runs:
@@ -183,7 +188,8 @@ class Previews(Struct):
 
     def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
-        name, plans = unit.name, Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+        name = unit.name
+        plans = Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
         values, preview = self._values(unit)
         self._update(name, preview=preview)
         if preview.unknown:
@@ -219,7 +225,9 @@ class Previews(Struct):
         return None
 
     def _values(self, unit: CheckedUnit) -> tuple[dict[str, Any], Preview]:
-        values, assumed, unknown = dict[str, Any](), list[str](), list[str]()
+        values = dict[str, Any]()
+        assumed = list[str]()
+        unknown = list[str]()
         provisional: dict[str, str | None] = {}
         for reference in unit.references:
             label = f"{field_path(reference.pointer, 'spec')} ({reference})"
@@ -299,7 +307,8 @@ class Previews(Struct):
 
     def _recorded(self, name: str) -> ProducerReceipt | None:
         ledger = self.survey.ledger
-        observed, provenance = ledger.observed_of(name), ledger.provenance_of(name)
+        observed = ledger.observed_of(name)
+        provenance = ledger.provenance_of(name)
         if observed is None or observed.receipt is None or provenance is None:
             return None
         return ProducerReceipt(observed.receipt, provenance, ledger.artifact)

@@ -134,7 +134,8 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
     selected = _select(workspace, names)
     declared = workspace.worktree.declared
     listed = [_listed(declared[name]) for name in selected if name in declared]
-    states, previews = States(workspace), []
+    states = States(workspace)
+    previews = []
     if len(listed) < len(selected) or (workspace.worktree.has_templates and not names):
         states.batch_all()
         previews = [each for each in states.readable_previews() if not names or each.environment in names]
@@ -273,7 +274,8 @@ def unit_documents(
     Raises NYL-UNIT-UNKNOWN.
     """
     _, snapshot = recorded_state(workspace, environment, revision)
-    desired, observed = snapshot.desired.get(unit), snapshot.observed.get(unit)
+    desired = snapshot.desired.get(unit)
+    observed = snapshot.observed.get(unit)
     stored: dict[str, Mapping[str, Any]] = {}
     if desired is not None and part in (None, "desired"):
         stored["desired"] = codec.plain(codec.DESIRED_UNIT, desired)
@@ -293,7 +295,8 @@ def unit_documents(
 def list_states(workspace: Workspace, environment: str, limit: int) -> list[ListedState]:
     """List the latest states, newest first."""
     store = state_of(workspace, environment)
-    states, now = SettledStates(store, store.read()), workspace.clock.now()
+    states = SettledStates(store, store.read())
+    now = workspace.clock.now()
     return [
         ListedState(
             environment=environment,
@@ -322,14 +325,16 @@ def _describe_source(source: EnvironmentSource) -> str:
 
 
 def _listed(environment: Environment) -> ListedEnvironment:
-    state, source = environment.state, _describe_source(environment.source)
+    state = environment.state
+    source = _describe_source(environment.source)
     return ListedEnvironment(
         environment.name, environment.labels, source, state.desired_ref, state.observed_ref, str(environment.location)
     )
 
 
 def _listed_preview(snapshot: StateSnapshot) -> ListedEnvironment:
-    name, record = snapshot.environment, snapshot.record.preview
+    name = snapshot.environment
+    record = snapshot.record.preview
     assert record is not None
     ref = PREVIEW_REFS + name
     return ListedWithPreviews(
@@ -346,7 +351,8 @@ def _select(workspace: Workspace, names: Sequence[str]) -> list[str]:
 
 def _batch(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str]]:
     """Select environments whose states are fetched together."""
-    states, selected = States(workspace), _select(workspace, names)
+    states = States(workspace)
+    selected = _select(workspace, names)
     states.batch(selected)
     return states, selected
 
@@ -421,7 +427,8 @@ def _value(
 ) -> Any:
     store, snapshot = recorded_state(workspace, environment, revision)
     unit = reference.producer.unit
-    desired, observed = snapshot.desired.get(unit), snapshot.observed.get(unit)
+    desired = snapshot.desired.get(unit)
+    observed = snapshot.observed.get(unit)
     if desired is None and observed is None:
         raise _unrecorded_unit(environment, unit, {*snapshot.desired, *snapshot.observed})
     read = partial(stored_artifact(store), snapshot)

@@ -40,7 +40,8 @@ class _HoldRequest(Struct, frozen=True):
 
     def change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         """Return the held documents. Existing holds are unchanged."""
-        hold, record = self.hold(actor), snapshot.environment_record
+        hold = self.hold(actor)
+        record = snapshot.environment_record
         declared = DeclaredKinds(record.source_commit if record else self.head, self.kinds)
         documents = {}
         for unit in self.units:
@@ -102,7 +103,8 @@ def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequen
     environment = environment_named(workspace, operation.environment)
     declared = workspace.worktree.selected(environment)
     kinds = {unit.name: (unit.api_version, unit.kind) for unit in declared}
-    head, named = workspace.head or "0" * 40, named_units(operation.environment, units)
+    head = workspace.head or "0" * 40
+    named = named_units(operation.environment, units)
     for unit in named:
         if not is_name(unit):
             raise _invalid_name(operation.environment, unit)

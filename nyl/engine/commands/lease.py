@@ -41,7 +41,8 @@ def break_lease(
 def show_lease(workspace: Workspace, environment: str) -> Report:
     """Report the lease holder and the refs of dead runs, with one fetch and no lock."""
     access = recorded_store(workspace, environment).access
-    tips, coordination = access.look(), access.coordination
+    tips = access.look()
+    coordination = access.coordination
     lease = access.lease(tips)
     evidence = sorted(tips.of_runs(RunRefKind.EVIDENCE))
     runs = coordination.runs(tips, {})
@@ -147,7 +148,8 @@ def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore
 
 
 def _lookup_error(unknown: NylError, unreachable: NylError) -> NylError:
-    diagnostic, cause = unknown.diagnostic, unreachable.diagnostic
+    diagnostic = unknown.diagnostic
+    cause = unreachable.diagnostic
     message = (
         f"{diagnostic.message} The remote could not be checked for a former environment with that name. {cause.message}"
     )

@@ -82,7 +82,8 @@ def reset_state(workspace: Workspace, environments: tuple[str, ...], reason: str
     Raises NYL-STATE-IN-USE if unselected environments would lose work, NYL-LEASE-HELD, NYL-LEASE-BROKEN and
     NYL-PUSH-REFUSED. Environments before the failing one stay reset.
     """
-    identity, states = commit_identity(workspace, author), States(workspace)
+    identity = commit_identity(workspace, author)
+    states = States(workspace)
     request = ResetRequest(identity, runner_name(workspace.environ), reason, nyl.__version__, frozenset(environments))
     sections: list[EnvironmentReport] = []
     details: dict[str, object] = {}
@@ -177,7 +178,8 @@ def _update_commands(workspace: Workspace) -> list[str]:
     A result is imported as a receipt only at a commit that has the inputs it ran with.
     """
     remote = SourceRemote(workspace)
-    branch, head = remote.attached_branch, workspace.head
+    branch = remote.attached_branch
+    head = workspace.head
     if remote.is_embedded or branch is None or head is None:
         return []
     try:

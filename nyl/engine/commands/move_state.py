@@ -72,7 +72,8 @@ def rename_environment(workspace: Workspace, operation: StateOperation, old: str
 
     Raises NYL-MOVE-INVALID and the errors of `move_state`.
     """
-    environment, states = declared_environment(workspace, operation.environment), States(workspace)
+    environment = declared_environment(workspace, operation.environment)
+    states = States(workspace)
     if old in workspace.worktree.environments:
         raise NylError(
             Code.MOVE_INVALID,
@@ -104,7 +105,8 @@ def move_units(workspace: Workspace, operation: StateOperation, origin: str, uni
 
     Raises NYL-UNIT-UNKNOWN, NYL-MOVE-INVALID and the errors of `operate_on`.
     """
-    states, environments = States(workspace), (origin, operation.environment)
+    states = States(workspace)
+    environments = (origin, operation.environment)
     source, target = (states.store(declared_environment(workspace, name)) for name in environments)
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     for error in invocation.failures.values():
@@ -165,13 +167,15 @@ class _StateMove:
 
     def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Copy the state, and return the marker for its old location."""
-        origin, place = _place(self._source), _place(self._target)
+        origin = _place(self._source)
+        place = _place(self._target)
         event = {"event": "moved", "from": origin, "at": actor.at.iso(), "by": str(actor.identity)}
         record = snapshot.record
         arrived = replace(record, location=location_record(self._target.access), events=(*record.events, event))
         trailers = trailers_of(self._workspace, self._operation, actor)
         trailers = with_trailers(trailers, snapshot.desired_commit, snapshot.observed_commit)
-        headline, summary = f"nyl: state move {snapshot.environment}", {"movedFrom": origin}
+        headline = f"nyl: state move {snapshot.environment}"
+        summary = {"movedFrom": origin}
         message = format_transition(headline, summary, trailers)
         arrival = MoveCommit(arrived, message, Committer(actor.identity, actor.at))
         commits = copy_state(self._source.access, self._target.access, snapshot, arrival)
@@ -180,9 +184,13 @@ class _StateMove:
     def rename(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Rewrite the documents in place if the location is unchanged; otherwise copy them and leave a marker."""
         _check_no_evidence(snapshot, snapshot.observed)
-        old, new, target = snapshot.environment, self._operation.environment, self._target.access
+        old = snapshot.environment
+        new = self._operation.environment
+        target = self._target.access
         renamed = Renaming(old, environments=dict.fromkeys(snapshot.desired, new)).snapshot(snapshot)
-        origin, record, resolved = _place(self._source), snapshot.record, snapshot.environment_record
+        origin = _place(self._source)
+        record = snapshot.record
+        resolved = snapshot.environment_record
         event = {"event": RENAMED, "environment": old, "from": origin, "at": actor.at.iso(), "by": str(actor.identity)}
         names = {"fromEnvironment": old, "toEnvironment": new}
         change = StateChange(
@@ -297,9 +305,11 @@ class _UnitMove(Struct, frozen=True):
 
     def _receive(self, source: StateSnapshot, moved: StateSnapshot, target: StateSnapshot, _: Actor) -> StateChange:
         self._check(source, target)
-        moved, desired = with_replaced_attempts(moved, target, self.units), {}
+        moved = with_replaced_attempts(moved, target, self.units)
+        desired = {}
         for unit in self.units:
-            document, replaced = moved.desired[unit], target.desired.get(unit)
+            document = moved.desired[unit]
+            replaced = target.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:
                 continue
             desired[unit] = apply_hold(document, replaced.hold) if replaced and replaced.hold else document
@@ -342,7 +352,9 @@ class _UnitMove(Struct, frozen=True):
 
     def _conflict(self, document: DesiredUnit, target: StateSnapshot) -> tuple[str, str] | None:
         """Return the problem that prevents a move, and its fix."""
-        unit, old, new = document.unit, document.unit.environment, target.environment
+        unit = document.unit
+        old = document.unit.environment
+        new = target.environment
         select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
         if path := self.new.environment.source.promotion_path:
             again = f", and repeat this move before you reconcile {new}"

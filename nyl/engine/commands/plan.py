@@ -191,7 +191,8 @@ class _Planner(Struct):
         return _state_or_empty(self.invocation.states, environment) if self.request.preview else (None, ())
 
     def _report(self, name: str, survey: Survey) -> Job[EnvironmentReport]:
-        prepared, commit = survey.prepared, survey.prepared.source.commit
+        prepared = survey.prepared
+        commit = survey.prepared.source.commit
         only = self.named[name] if self.named is not None else None
         units = tuple(
             plan_verdict(prepared.units[unit], survey.resolutions[unit], survey.ledger, commit)
@@ -247,7 +248,8 @@ class _Planner(Struct):
     def _with_driver_plans(
         self, survey: Survey, units: tuple[UnitReport, ...]
     ) -> Job[tuple[tuple[UnitReport, ...], tuple[Diagnostic, ...]]]:
-        name, workspace = survey.prepared.name, self.invocation.workspace
+        name = survey.prepared.name
+        workspace = self.invocation.workspace
         repository = self.invocation.states.store(survey.prepared.environment).access.repository
         recorded = RecordedUnits(workspace, name, repository)
         leaving = plannable_teardowns(recorded, survey.deletions, units, preview=self.request.preview)
@@ -282,7 +284,8 @@ class _Planner(Struct):
         return (Exit.WAITING,) if moves or any(row.verdict in counted for row in units) else ()
 
     def _explain(self, survey: Survey, unit: UnitReport) -> UnitReport:
-        name, checked = survey.prepared.name, survey.prepared.units.get(unit.unit)
+        name = survey.prepared.name
+        checked = survey.prepared.units.get(unit.unit)
         named = self.explained is not None and unit.unit in self.explained[name]
         if unit.may_run or not (named or (self.request.explains_all and _has_changed(survey, unit))):
             return unit
@@ -304,7 +307,8 @@ def _obstacles(name: str, survey: Survey) -> dict[str, str]:
 
 def _state_or_empty(states: States, environment: Environment) -> tuple[StateSnapshot, tuple[Diagnostic, ...]]:
     """Read an environment's state, or return an empty one and a warning if it is not initialized."""
-    store, name = states.store(environment), environment.name
+    store = states.store(environment)
+    name = environment.name
     try:
         snapshot = store.read(cached=True)
     except NylError as error:
@@ -367,7 +371,8 @@ def _removed_environment_warnings(states: States, deployed: Iterable[str]) -> It
 
     A state outside the default refs is found only if HEAD's parent or a `deployed` commit in this clone declares it.
     """
-    workspace, locations = states.workspace, {}
+    workspace = states.workspace
+    locations = {}
     with suppress(NylError):  # the environments' own plans report an unavailable remote
         locations = states.undeclared_locations()
     for commit in filter(None, map(workspace.objects.resolve, (*sorted(deployed), "HEAD^"))):
@@ -379,7 +384,8 @@ def _removed_environment_warnings(states: States, deployed: Iterable[str]) -> It
 
 def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iterator[Diagnostic]:
     """Report the Terragrunt directories without a unit in the commit under review, whatever the environments run."""
-    workspace, proposal = invocation.workspace, request.source.proposal
+    workspace = invocation.workspace
+    proposal = request.source.proposal
     if not any(uses_terragrunt(each.rendering) for each in invocation.rendered.values()):
         return
     from nyl.engine.discovery.missing_units import missing_unit_warnings
@@ -405,8 +411,11 @@ def _section(
 def _preview(
     invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
 ) -> Job[EnvironmentReport]:
-    workspace, store, name = invocation.workspace, invocation.states.store(environment), environment.name
-    snapshot, now = store.read(), workspace.clock.now()
+    workspace = invocation.workspace
+    store = invocation.states.store(environment)
+    name = environment.name
+    snapshot = store.read()
+    now = workspace.clock.now()
     store.check_project(snapshot)
     ledger = load_ledger(store, snapshot, {}, now)
     record = snapshot.environment_record

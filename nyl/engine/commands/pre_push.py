@@ -255,7 +255,8 @@ class _PushCheck:
         from nyl.engine.prepare.validation import claim_problems, declared_claimants, problems_of, tree_problems
         from nyl.units.source_tree import SourceTree
 
-        tree, folder = found.tree, found.tree.project_folder
+        tree = found.tree
+        folder = found.tree.project_folder
         known = self._settings(folder)
         try:
             config = _config_of(tree)
@@ -266,7 +267,8 @@ class _PushCheck:
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)
         except NylError as error:
-            config, problems = known or ProjectConfig(), error.diagnostics
+            config = known or ProjectConfig()
+            problems = error.diagnostics
         return CheckedProject(folder, tree.commit, tuple(found.refs), problems, known or config)
 
     def _driver_of(self, unit: RenderedUnit) -> "Driver":
@@ -297,7 +299,8 @@ class _PushCheck:
 
     def _worktrees(self) -> Iterator[WorktreeTree]:
         """Yield the working tree's projects, or none if Git cannot report its status."""
-        root, head = self._root, self._trees.head
+        root = self._root
+        head = self._trees.head
         try:
             changes = self._changes.result()
         except NylError:

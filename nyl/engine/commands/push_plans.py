@@ -76,7 +76,9 @@ def plan_push(open_workspace: _Open, checked: CheckedProject, destination: str =
 
 def _split_environments(workspace: Workspace, names: Iterable[str]) -> tuple[list[Environment], list[Diagnostic]]:
     """Return the named environments, and diagnostics for the invalid names."""
-    project, known, problems = workspace.worktree, list[Environment](), list[Diagnostic]()
+    project = workspace.worktree
+    known = list[Environment]()
+    problems = list[Diagnostic]()
     for name in dict.fromkeys(names):
         try:
             known += select_environments(project.environments, project.groups, Selection((name,)))
@@ -87,7 +89,8 @@ def _split_environments(workspace: Workspace, names: Iterable[str]) -> tuple[lis
 
 def _is_other_remote(repository: Repository, name: str) -> bool:
     """Return whether a remote is known not to be the project's. No environment deploys a fork's or a backup's refs."""
-    url, own = repository.remote_url(name) if name else None, project_url(repository)
+    url = repository.remote_url(name) if name else None
+    own = project_url(repository)
     return url is not None and own is not None and comparable_url(url) != comparable_url(own)
 
 
@@ -96,7 +99,8 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
 
     Return None if the push creates the base, or is a tag that the environment deploys.
     """
-    revision, default = environment.source.revision, _full_ref(default)
+    revision = environment.source.revision
+    default = _full_ref(default)
     named = (revision, _TAGS + revision) if revision else environment.protected_refs or ()
     patterns = [_full_ref(name) for name in named]
     deployed = [ref for ref in pushed if any(fnmatchcase(ref, pattern) for pattern in patterns)]

@@ -112,7 +112,9 @@ class ReconcileRun(Run):
         shown: Mapping[str, list[Consent]] | None = None,
         prelude: Prelude | None = None,
     ) -> None:
-        workspace, store, source = invocation.workspace, invocation.states.store(prepared.environment), prepared.source
+        workspace = invocation.workspace
+        store = invocation.states.store(prepared.environment)
+        source = prepared.source
         identity = commit_identity(workspace, invocation.author)
         is_transient = source.snapshot or (source.override and prepared.environment.is_preview)
         archive = (source.commit,) if is_transient else ()
@@ -150,19 +152,23 @@ class ReconcileRun(Run):
 
         In any other case, including an error, `report` takes the lease and decides again from the start.
         """
-        unconfirmed, report = self._workspace.unconfirmed, None
+        unconfirmed = self._workspace.unconfirmed
+        report = None
         sources = unconfirmed.get(self._name, set())
         with suppress(NylError):
             if (snapshot := self._transaction.unleased_state()) is not None:
                 with open_executor(self._invocation, self._recorded) as executor:
                     report = None if self._has_work(snapshot, executor) else self._report_if_unchanged(executor)
-        unconfirmed[self._name], self._warnings, self._outcome = sources, [], RunOutcome()
+        unconfirmed[self._name] = sources
+        self._warnings = []
+        self._outcome = RunOutcome()
         return report
 
     def _has_work(self, snapshot: StateSnapshot, executor: UnitExecutor) -> bool:
         """Resolve, and return whether a unit may start. An agenda cannot be asked, because it prepares the start."""
         own = self._resolve_units(snapshot, executor)
-        resolver, lifecycle = self._resolver, self._lifecycle
+        resolver = self._resolver
+        lifecycle = self._lifecycle
         # The limits can cost a round trip, which the lease would repeat.
         if resolver.ready(self._only) or resolver.recheckable():
             return True
@@ -183,7 +189,8 @@ class ReconcileRun(Run):
 
     def report(self, companions: Iterable[str] = ()) -> EnvironmentReport:
         """Do the work that needs no lease, then run the environment. Its fetches also read the `companions`."""
-        store, states = self._transaction.store, self._invocation.states
+        store = self._transaction.store
+        states = self._invocation.states
         if any(has_claims(unit.driver, unit.rendered.spec) for unit in self._prepared.units.values()):
             states.batch_all()
         elif len(self._workspace.worktree.environments) > 1:
@@ -203,7 +210,10 @@ class ReconcileRun(Run):
         return self._lifecycle.facts
 
     def _resolve_units(self, snapshot: StateSnapshot, executor: UnitExecutor) -> OwnInputs:
-        invocation, prepared, request, only = self._invocation, self._prepared, self._request, self._only
+        invocation = self._invocation
+        prepared = self._prepared
+        request = self._request
+        only = self._only
         confirm_promotion(prepared, snapshot)
         if records := unapplied_records(prepared, snapshot):
             from nyl.engine.promotion.records import rejected_promotions
@@ -259,7 +269,8 @@ class ReconcileRun(Run):
 
     def _limit_work(self, own: OwnInputs, executor: UnitExecutor) -> None:
         """Limit the run to work that was reviewed and is still wanted. Raises NYL-SOURCE-SUPERSEDED."""
-        resolver, lifecycle = self._resolver, self._lifecycle
+        resolver = self._resolver
+        lifecycle = self._lifecycle
         executes = frozenset[str]() if self._request.deletions.only else self._only
         tip = check_tip(self._invocation, own, resolver, lifecycle, executor.slots, executes)
         self._warnings += tip.warnings if tip else ()
@@ -267,15 +278,19 @@ class ReconcileRun(Run):
 
     def _bind_approvals(self, resolver: Resolver, lifecycle: LifecycleWork) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""
-        name, units, request = self._prepared.name, self._prepared.units, self._request
-        approvals, leaving = self._approvals, lifecycle.outside(resolver.ledger)
+        name = self._prepared.name
+        units = self._prepared.units
+        request = self._request
+        approvals = self._approvals
+        leaving = lifecycle.outside(resolver.ledger)
         if request.deletions.only:
             check_leaving(name, approvals, leaving)
         shown = units if self._only is None else units.keys() & self._only
         resolutions = {} if request.deletions.only else {unit: resolver.resolutions[unit] for unit in shown}
 
         def reports_digest(unit: str) -> bool:
-            kinds, document = lifecycle.kinds, leaving.get(unit)
+            kinds = lifecycle.kinds
+            document = leaving.get(unit)
             return kinds.reports_digest(document) if document else units[unit].reports_digest
 
         follow_ons = {unit for unit, entry in self._plan.units.items() if entry.may_run} if self._plan else set()
@@ -292,7 +307,9 @@ class ReconcileRun(Run):
     def _executions(self, executor: UnitExecutor) -> Iterator[Agenda]:
         if self._request.deletions.only:
             return
-        facts, units, resolver = self._lifecycle.facts, self._prepared.units, self._resolver
+        facts = self._lifecycle.facts
+        units = self._prepared.units
+        resolver = self._resolver
         inspections = Inspections(units, facts, resolver, self._recorded.read, executor.inspect, self._only)
         execute = partial(executor.execute, self._prepared)
         executions = Executions(facts, units, resolver, execute, self._only, self._fail_fast, executor.claims)
@@ -328,7 +345,8 @@ class ReconcileRun(Run):
             discard_inconclusive(self._outcome, self._resolver)
 
     def _conclude(self) -> Conclusion:
-        resolver, lifecycle = self._resolver, self._lifecycle
+        resolver = self._resolver
+        lifecycle = self._lifecycle
         self._outcome.cancelled = self._workspace.cancelled()
         self._stop_at_approval(lifecycle, resolver.awaiting(self._only), resolver.ready(self._only))
         resolver.ledger.settle_rest()
@@ -349,7 +367,8 @@ class ReconcileRun(Run):
             reapplies=self._request.reapply,
             fails_on_attestations=self._workspace.config.orchestration.fail_on_failed_attestation,
         )
-        self.verdicts, self.readable = conclusion.verdicts, conclusion.readable
+        self.verdicts = conclusion.verdicts
+        self.readable = conclusion.readable
         return conclusion
 
     @property
@@ -363,7 +382,8 @@ class ReconcileRun(Run):
         )
 
     def _is_failed_rollback(self, name: str) -> bool:
-        unit, recorded = self._prepared.units.get(name), self._resolver.ledger.snapshot.desired.get(name)
+        unit = self._prepared.units.get(name)
+        recorded = self._resolver.ledger.snapshot.desired.get(name)
         failed = self._outcome.ended[name].result in (Result.FAILED, Result.UNCERTAIN)
         if not (failed and unit and unit.is_script and recorded):
             return False
@@ -394,7 +414,8 @@ class _Reconciler(Struct, dict=True):
         order = self.invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
-        sections, first = {}, first_pass(request)
+        sections = {}
+        first = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
                 self._handover.prepare_next = partial(self._next_lease, name, following, first) if following else None
@@ -434,7 +455,8 @@ class _Reconciler(Struct, dict=True):
         )
 
     def _attempt(self, name: str, request: ReconcileRequest) -> tuple[ReconcileRun, EnvironmentReport]:
-        upcoming, self._upcoming = self._upcoming, None
+        upcoming = self._upcoming
+        self._upcoming = None
         if self.invocation.workspace.cancelled():
             raise cancelled_before_start_error(name)
         if isinstance(upcoming, NylError):
@@ -446,8 +468,10 @@ class _Reconciler(Struct, dict=True):
 
     def _companions(self, name: str) -> frozenset[str]:
         """Return the later environments and their producers, whose states show which of them have work."""
-        order, completed = self.invocation.order, self.completed
-        previous, later = order[: order.index(name)][-2:], order[order.index(name) + 1 :]
+        order = self.invocation.order
+        completed = self.completed
+        previous = order[: order.index(name)][-2:]
+        later = order[order.index(name) + 1 :]
         # When every environment changes or fails, reading all of them for each one would take quadratic time.
         if len(previous) == 2 and all(each not in completed or completed[each].written for each in previous):
             return frozenset()
@@ -455,7 +479,8 @@ class _Reconciler(Struct, dict=True):
 
     @cached_property
     def _producers(self) -> dict[str, frozenset[str]]:
-        workspace, rendered = self.invocation.workspace, self.invocation.rendered
+        workspace = self.invocation.workspace
+        rendered = self.invocation.rendered
         return {name: environments_needed(workspace, environment) for name, environment in rendered.items()}
 
     def _prepare(self, name: str, request: ReconcileRequest) -> ReconcileRun:

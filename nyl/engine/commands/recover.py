@@ -187,10 +187,12 @@ def unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
 
     Raises NYL-UNIT-UNKNOWN, and NYL-RECOVER-REFUSED without a receipt, without an attempt, or during a teardown.
     """
-    environment, document = snapshot.environment, snapshot.desired.get(unit)
+    environment = snapshot.environment
+    document = snapshot.desired.get(unit)
     if document is None:
         raise no_such_unit(environment, unit, snapshot.desired)
-    observed, subject = snapshot.observed.get(unit), f"Unit {unit} of {environment}"
+    observed = snapshot.observed.get(unit)
+    subject = f"Unit {unit} of {environment}"
     if is_in_progress(document):
         fix = Sentence("run ", abandon_command(document.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
@@ -319,7 +321,8 @@ def _merged(snapshot: StateSnapshot, changes: Mapping[str, StateChange], result:
 
 
 def _with_teardown(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
-    environment, document = snapshot.environment, snapshot.desired.get(unit)
+    environment = snapshot.environment
+    document = snapshot.desired.get(unit)
     if document is None:
         raise no_such_unit(environment, unit, snapshot.desired)
     if not is_permitted(document):
@@ -368,7 +371,8 @@ def _may_be_incomplete(environment: str, unit: str) -> Diagnostic:
 
 
 def _with_condition(snapshot: StateSnapshot, unit: str) -> tuple[ObservedUnit, Condition]:
-    environment, observed = snapshot.environment, snapshot.observed.get(unit)
+    environment = snapshot.environment
+    observed = snapshot.observed.get(unit)
     if unit not in snapshot.desired:
         raise no_such_unit(environment, unit, snapshot.desired)
     if observed is None or observed.condition is None:

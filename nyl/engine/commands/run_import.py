@@ -120,7 +120,8 @@ def operate_after_import(workspace: Workspace, operation: StateOperation, decide
 
 
 def _decide(invocation: Invocation, transaction: Transaction, reason: str, snapshot: StateSnapshot) -> _Import:
-    workspace, name = invocation.workspace, snapshot.environment
+    workspace = invocation.workspace
+    name = snapshot.environment
     now = workspace.clock.now()
     interrupted = interrupted_commit(snapshot, now)
     prepared = _prepare(invocation, name, interrupted) if interrupted else None
@@ -218,7 +219,8 @@ def _record(
 
 
 def _report(result: _Import, landed: Landed) -> Report:
-    snapshot, takeover = result.ledger.snapshot, result.ledger.takeover
+    snapshot = result.ledger.snapshot
+    takeover = result.ledger.takeover
     commits = {"desired": landed.desired, "observed": landed.observed}
     written = {name: commit for name, commit in commits.items() if commit is not None}
     imports = {"imported": sorted(takeover.imported), "recovered": sorted(takeover.recovered)}
@@ -233,7 +235,8 @@ def _report(result: _Import, landed: Landed) -> Report:
 
 def _combined(imported: Report, report: Report) -> Report:
     """Add an import's details and warnings to the report of the operation that followed it."""
-    (before,), (section,) = imported.environments, report.environments
+    (before,) = imported.environments
+    (section,) = report.environments
     # A warning about the unit that was just decided on no longer applies.
     warnings = tuple(warning for warning in before.diagnostics if warning.unit != report.details.get("unit"))
     section = replace(section, written=before.written | section.written, diagnostics=(*warnings, *section.diagnostics))

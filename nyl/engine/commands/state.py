@@ -69,7 +69,8 @@ def initialize_state(workspace: Workspace, name: str, author: Identity | None) -
 
     Raises NYL-COMMIT-IDENTITY-MISSING before contacting the remote, NYL-STATE-EXISTS and NYL-STATE-DIVERGED.
     """
-    founder, store = _founder(workspace, author), state_of(workspace, name)
+    founder = _founder(workspace, author)
+    store = state_of(workspace, name)
     return _init_report(name, store, store.initialize(founder))
 
 
@@ -96,7 +97,8 @@ def initialize_states(workspace: Workspace, selection: Selection, author: Identi
 
 def reinitialize_state(workspace: Workspace, name: str, author: Identity | None) -> Report:
     """Create a state on the history of a deleted or moved one (`--fresh`). Raises NYL-STATE-EXISTS."""
-    founder, store = _founder(workspace, author), state_of(workspace, name)
+    founder = _founder(workspace, author)
+    store = state_of(workspace, name)
     return _init_report(name, store, store.initialize_anew(founder))
 
 
@@ -154,7 +156,8 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED first, because an operator must review a dead run's uncertain units.
     """
     with for_deletion(operation.environment, "delete its state"):
-        identity, store = commit_identity(workspace, operation.author), state_of(workspace, operation.environment)
+        identity = commit_identity(workspace, operation.author)
+        store = state_of(workspace, operation.environment)
     declared_environment(workspace, operation.environment)
     imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
     request = TeardownRequest(

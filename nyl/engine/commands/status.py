@@ -89,7 +89,8 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
     if request.with_authors:
         from nyl.engine.prepare.facts import with_authors
 
-        declared, states = workspace.worktree.environments, invocation.states
+        declared = workspace.worktree.environments
+        states = invocation.states
         names = [section.environment for section in sections if section.units]
         sections = with_authors(sections, {name: states.store(declared[name]).access.repository for name in names})
     activity = _read_activity(invocation, request.revision) if request.with_activity else None
@@ -152,7 +153,8 @@ def _deployed_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
 
 def _is_outdated(invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, deployed: str) -> bool:
     """Return whether a reconcile from this checkout would be rejected as a rollback."""
-    workspace, commit = invocation.workspace, prepared.source.commit
+    workspace = invocation.workspace
+    commit = prepared.source.commit
     if is_known_ancestor(workspace.repository, deployed, commit):
         return False
     try:
@@ -184,7 +186,9 @@ def _outdated(environment: str, deployed: str) -> Diagnostic:
 
 
 def _report(survey: Survey, runs: _Runs, *, fails_on_attestations: bool) -> EnvironmentReport:
-    prepared, name, commit = survey.prepared, survey.prepared.name, survey.prepared.source.commit
+    prepared = survey.prepared
+    name = survey.prepared.name
+    commit = survey.prepared.source.commit
     deleted = survey.deletions.states(runs.running, {entry.unit: entry for entry in survey.leaving})
     units = tuple(
         deleted.get(unit)
@@ -275,7 +279,9 @@ def _runs(snapshot: StateSnapshot, now: Instant) -> _Runs:
 
 def _read_activity(invocation: Invocation, revision: str | None) -> Activity:
     """Read the activity of the selected environments. Unreadable history does not fail the command."""
-    workspace, states, unavailable = invocation.workspace, dict[str, ReadState](), list[str]()
+    workspace = invocation.workspace
+    states = dict[str, ReadState]()
+    unavailable = list[str]()
     for name in invocation.order:
         try:
             store, snapshot = invocation.states.read(workspace.worktree.environments[name])
@@ -319,8 +325,10 @@ def _prefetch(accesses: Iterable[StateAccess]) -> None:
 
 
 def _run(environment: str, entry: TransitionCommit) -> RecentRun:
-    summary, trailers = entry.record.summary, entry.record.trailers
-    operation, units = trailers.get(OPERATION, ""), [_mapping(unit) for unit in entry.record.units.values()]
+    summary = entry.record.summary
+    trailers = entry.record.trailers
+    operation = trailers.get(OPERATION, "")
+    units = [_mapping(unit) for unit in entry.record.units.values()]
     requests = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
     if operation in ("hold", "resume"):  # Elsewhere, a unit's reason can quote tool output.
         requests += units

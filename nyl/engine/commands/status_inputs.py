@@ -73,7 +73,8 @@ class _RecordedUnits(Struct):
 
     def _has_same_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
         """Compare the files of a kind that renders the project's resources, and so has no `files` of its own."""
-        before, commit = document.source_commit, self.prepared.source.commit
+        before = document.source_commit
+        commit = self.prepared.source.commit
         if before == commit or not hasattr(unit.driver, "source_paths"):
             return True
         try:
@@ -108,7 +109,8 @@ def _documents(snapshot: StateSnapshot, now: Instant) -> dict[str, DesiredUnit]:
 
     Units with a condition are left out. They may have failed with another fingerprint than their document has.
     """
-    desired, observed = dict(snapshot.desired), dict(snapshot.observed)
+    desired = dict(snapshot.desired)
+    observed = dict(snapshot.observed)
     dead = importable_runs(snapshot, now)
     for run in sort_runs(dead):
         desired |= dead[run].desired

@@ -142,7 +142,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, {}))
-        ledger, takeover = self.ledger, self.ledger.takeover
+        ledger = self.ledger
+        takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
         transition = ledger_transition(ledger, self.facts, self.units, body, runner, evaluated_at)
         return replace(transition, environment=self._environment_record) if transition.desired else transition
@@ -159,7 +160,9 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
-        environment, snapshot, takeover = self.facts.environment, self.ledger.snapshot, self.ledger.takeover
+        environment = self.facts.environment
+        snapshot = self.ledger.snapshot
+        takeover = self.ledger.takeover
         rows = (row for row in self.units if row.unit not in self.deletions.failed_before_start)
         return replace(
             landed_section(environment, snapshot, landed),
@@ -203,8 +206,10 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def _imported(self, name: str) -> UnitReport:
         ledger = self.ledger
-        document, observed = ledger.desired_of(name) or ledger.snapshot.desired.get(name), ledger.observed_of(name)
-        removed, has_receipt = name in ledger.dropped, observed is not None and observed.receipt is not None
+        document = ledger.desired_of(name) or ledger.snapshot.desired.get(name)
+        observed = ledger.observed_of(name)
+        removed = name in ledger.dropped
+        has_receipt = observed is not None and observed.receipt is not None
         report = imported_report(
             name,
             document.unit.kind if document else "",
@@ -226,7 +231,8 @@ class TeardownRun(Run):
         approvals: Approvals,
         approver: Approver | None,
     ) -> None:
-        workspace, store = invocation.workspace, invocation.states.store(environment)
+        workspace = invocation.workspace
+        store = invocation.states.store(environment)
         identity = commit_identity(workspace, invocation.author)
         recorded = RecordedUnits(workspace, environment.name, store.access.repository, request.source)
         commit = recorded.source_commit or workspace.head or "0" * 40
@@ -248,7 +254,8 @@ class TeardownRun(Run):
         # run recorded them, and the next reconcile applies the ownership set.
         ledger = self._ledger = load_ledger(self._transaction.store, snapshot, {}, self._workspace.clock.now())
         self._units = self._select_units(ledger)
-        request, facts = self._request, self._facts(snapshot)
+        request = self._request
+        facts = self._facts(snapshot)
         permissions = Permissions(
             allow_dependents=request.allow_dependents,
             allow_incomplete=request.allow_incomplete,
@@ -306,15 +313,18 @@ class TeardownRun(Run):
                 self._workspace.listener(Step(self._name, warning.message, is_lasting=True))
 
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:
-        commit, record = self._transaction.source_commit, snapshot.environment_record
+        commit = self._transaction.source_commit
+        record = snapshot.environment_record
         if self._request.source is None and record is not None:
             commit = record.source_commit
-        run, reason = self._transaction.run, self._request.reason or ""
+        run = self._transaction.run
+        reason = self._request.reason or ""
         return RunFacts(self._name, run, commit, commit, snapshot.desired_commit, OPERATION, reason, self._approver)
 
     def _select_units(self, ledger: Ledger) -> frozenset[str]:
         """Return the units to tear down. Raises NYL-UNIT-UNKNOWN."""
-        request, recorded = self._request, ledger.recorded
+        request = self._request
+        recorded = ledger.recorded
         if request.everything:
             return frozenset(recorded)
         named = frozenset(request.units)
@@ -344,10 +354,12 @@ class TeardownRun(Run):
 
     def _hold_undeployed(self, ledger: Ledger) -> dict[str, DesiredUnit]:
         """Hold the owned units that never had an incarnation, so that no later run creates them."""
-        record, request = ledger.snapshot.environment_record, self._intent.requested
+        record = ledger.snapshot.environment_record
+        request = self._intent.requested
         if record is None:
             return {}
-        hold, declared = Hold(request.by, request.at, request.reason), DeclaredKinds(record.source_commit, {})
+        hold = Hold(request.by, request.at, request.reason)
+        declared = DeclaredKinds(record.source_commit, {})
         return {
             name: hold_unrecorded_unit(self._name, name, hold, declared)
             for name in record.ownership

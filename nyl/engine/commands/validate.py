@@ -94,7 +94,8 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
 
 def file_diagnostics(workspace: Workspace, project: Project, files: Collection[str]) -> Iterator[Diagnostic]:
     """Validate the enabled units in some of a project's files, which need not be in the working tree yet."""
-    check, inputs = ProjectCheck(project, project.folder, workspace.driver_of), InputCheck(workspace, None)
+    check = ProjectCheck(project, project.folder, workspace.driver_of)
+    inputs = InputCheck(workspace, None)
     own = set()
     for name, environment in project.environments.items():
         problems = check.problems(environment)
@@ -140,7 +141,8 @@ class InputCheck:
     def _check(self, unit: CheckedUnit) -> list[Diagnostic]:
         try:
             inputs = declared_inputs(unit)
-            local, warnings = {MAIN}, list[Diagnostic]()
+            local = {MAIN}
+            warnings = list[Diagnostic]()
             for source in inputs.sources:
                 if not (source.revision or source.repository or source.repository_ref):
                     self._check_source_path(source)
@@ -166,7 +168,8 @@ class InputCheck:
         return [replace(warning, unit=unit.name, location=unit.rendered.location) for warning in warnings]
 
     def _check_source_path(self, source: SourceField) -> None:
-        path, entries = self.tree.resolve(self.content.rooted(source.path)).path, self.tree.entries
+        path = self.tree.resolve(self.content.rooted(source.path)).path
+        entries = self.tree.entries
         # Input selection has more specific errors for broken symlinks and submodules.
         if path is None or any(path.startswith(f"{submodule}/") for submodule in entries.submodules):
             return

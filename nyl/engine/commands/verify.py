@@ -154,7 +154,8 @@ class _Verification:
         )
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
-        reports, wanted = self._undeployed(snapshot), []
+        reports = self._undeployed(snapshot)
+        wanted = []
         for name, document in sorted(snapshot.desired.items()):
             if self._only is not None and name not in self._only:
                 continue
@@ -225,15 +226,18 @@ class _Verification:
 
     def _lacks_withheld_credentials(self, recorded: RecordedUnit, outcome: VerifyOutcome) -> bool:
         """Return whether a check failed for lack of credentials, and CI withholds all that are known to be missing."""
-        environ, unit = self._workspace.environ, recorded.unit
+        environ = self._workspace.environ
+        unit = recorded.unit
         lacks_credentials = isinstance(outcome, Failed) and outcome.category is FailureCategory.CREDENTIALS
         if not lacks_credentials or not environ.get(WITHHELD_VARIABLES):
             return False
-        spec, has_env_secrets = unit.rendered.spec, self._workspace.config.secrets.provider is SecretsProviderKind.ENV
+        spec = unit.rendered.spec
+        has_env_secrets = self._workspace.config.secrets.provider is SecretsProviderKind.ENV
         return not missing_credentials(spec, environ, secret_keys(unit.driver, spec), has_env_secrets=has_env_secrets)
 
     def _receipt(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:
-        observed, artifact = snapshot.observed[name], stored_artifact(self._store)
+        observed = snapshot.observed[name]
+        artifact = stored_artifact(self._store)
         receipt = observed.receipt
         assert receipt is not None
         artifacts = {key: artifact(snapshot, name, key) for key in receipt.artifacts}
@@ -308,7 +312,8 @@ class _Verification:
         document = recorded.document
         safe = recovery_policy(recorded.unit, document.resolved_spec) is RecoveryPolicy.CONVERGE
         policy = effective_policy(recorded.unit.rendered.approval, observed)
-        is_repaired, has_plan = repair_of(observed) is not None, recorded.unit.reports_digest
+        is_repaired = repair_of(observed) is not None
+        has_plan = recorded.unit.reports_digest
         return DriftedUnit(self._name, document, detail, safe, self._repair, policy, is_repaired, has_plan)
 
 

@@ -66,13 +66,16 @@ class ReceiptVerification(Struct, frozen=True):
     @property
     def report(self) -> UnitReport:
         """The unit's section of the report."""
-        outcome, document = self.outcome, self.document
+        outcome = self.outcome
+        document = self.document
         if isinstance(outcome, Failed):
             finding = Finding.UNVERIFIED if self.is_withheld else Finding.ERROR
-            detail, health = outcome.message, None
+            detail = outcome.message
+            health = None
         else:
             finding = Finding.DRIFTED if outcome.drifted else Finding.CLEAN
-            detail, health = outcome.detail, outcome.health
+            detail = outcome.detail
+            health = outcome.health
         return UnitReport(
             self.unit,
             document.unit.kind,
@@ -122,7 +125,8 @@ def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_
 
 def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType, Observation]:
     """Convert a verification result to observations. A failed verification has none."""
-    outcome, unit = look.outcome, look.document.unit
+    outcome = look.outcome
+    unit = look.document.unit
     if not isinstance(outcome, Verified):
         return {}
 
@@ -343,7 +347,8 @@ def _next_action(drifted: DriftedUnit) -> str:
 
 
 def _drift_fix(drifted: DriftedUnit) -> str:
-    environment, unit = drifted.environment, drifted.document.unit.name
+    environment = drifted.environment
+    unit = drifted.document.unit.name
     if drifted.document.lifecycle is LifecycleState.HELD:
         return Sentence("run ", command("resume", environment, unit=unit), " to allow the repair")
     grant = Grant(

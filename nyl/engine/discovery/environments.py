@@ -74,7 +74,8 @@ def new_environments(
     workspace: Workspace, setup: Sequence[Edit], inferred: Iterable[str], chosen: str | None
 ) -> dict[str, Edit]:
     """Return the file of each environment that the project lacks. Raises NYL-ENVIRONMENT-UNKNOWN for a typo in `-e`."""
-    project, names = workspace.worktree, set(inferred)
+    project = workspace.worktree
+    names = set(inferred)
     if chosen and (not project.environments or _is_new_stage(chosen, project.environments)):
         names.add(chosen)
     elif not project.environments and not names:

@@ -184,7 +184,8 @@ class Proposer(Struct, frozen=True):
         return ProposedUnit(name, kind, directory, spec, instances, tuple(dict.fromkeys(reviews)), remote_states=states)
 
     def _propose_terragrunt(self, name: str, kind: str, deployment: Deployment, spec: dict[str, Any]) -> ProposedUnit:
-        defaults, directory = self.project.config.unit_defaults.get(kind, {}), deployment.directory
+        defaults = self.project.config.unit_defaults.get(kind, {})
+        directory = deployment.directory
         root = TerragruntRoot(self.tree, directory, PROGRAMS[kind], {**defaults, **spec}, self.project.folder)
         used = services(root.modules, (source for _, source in root.remote_modules))
         wanted = sorted({*credential_variables(used), *root.variables})
@@ -348,7 +349,8 @@ class _Graph:
         return replace(with_reviews(unit, (*reviews, *omitted)), depends_on=accepted, after=after)
 
     def _add(self, unit: ProposedUnit, producers: Iterable[str]) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
-        accepted, reviews = [], []
+        accepted = []
+        reviews = []
         for producer in producers:
             edges = {
                 f"{env}/{unit.name}": producer if "/" in producer else f"{env}/{producer}" for env in unit.instances

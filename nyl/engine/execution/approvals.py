@@ -152,10 +152,14 @@ def bind_approvals(approvals: Approvals, among: Approvable) -> BoundApprovals:
     """
     known = among.resolutions.keys() | among.leaving.keys()
     check_approvable(among.environment, approvals, known, among.reports_digest)
-    executions, teardowns, warnings = dict[str, Consent](), dict[str, Consent](), list[Diagnostic]()
+    executions = dict[str, Consent]()
+    teardowns = dict[str, Consent]()
+    warnings = list[Diagnostic]()
     for unit, digest in _approved_units(approvals, among):
-        document, resolution = among.leaving.get(unit), among.resolutions.get(unit)
-        why, by_person = _no_effect_reason(document, resolution), unit not in approvals.copied
+        document = among.leaving.get(unit)
+        resolution = among.resolutions.get(unit)
+        why = _no_effect_reason(document, resolution)
+        by_person = unit not in approvals.copied
         is_blocked = resolution is not None and resolution.status is DecisionStatus.BLOCKED
         if is_blocked and not by_person and unit in among.follow_ons:
             # The plan was approved as a whole, and it stops the unit if its own inputs or its destructions differ.

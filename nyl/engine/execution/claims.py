@@ -114,7 +114,8 @@ class ClaimGuard:
                 if not rules.established(unit.claims) and unit.claims is not None:
                     continue
                 # Units that only HEAD declares are left out, because their code is not trusted here yet.
-                before, declared = self._declared_at(document.source_commit), self._declared_at(source_commit)
+                before = self._declared_at(document.source_commit)
+                declared = self._declared_at(source_commit)
                 for new in rules.unproven_units(unit, before, declared.values(), self._owners()):
                     comparable = new.claims is not None and new.namespace == claim_namespace(driver)
                     if comparable and new.declaration not in self._found:
@@ -155,7 +156,8 @@ class ClaimGuard:
             self._load(ledger)
             recorded = self._local.get(unit.name) or Claimant(self._units.environment, unit.name, unit.kind, {})
             recorded = replace(recorded, location=unit.location)
-            wanted, declared = rules.named_claims(unit.spec), self._declared(source_commit, Work.EXECUTION)
+            wanted = rules.named_claims(unit.spec)
+            declared = self._declared(source_commit, Work.EXECUTION)
             added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
             return (
                 self._conflict(Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit))
@@ -245,8 +247,10 @@ class ClaimGuard:
         for environment, found in self._others.items():
             if isinstance(found, NylError):
                 return rules.unreadable_error(request.unit, environment, found)
-        unit, wanted = request.unit, request.wanted
-        owners, declared = self._possible_owners(wanted), request.declared.candidates(wanted)
+        unit = request.unit
+        wanted = request.wanted
+        owners = self._possible_owners(wanted)
+        declared = request.declared.candidates(wanted)
         if request.work is Work.EXECUTION:
             owners = [self._as_declared(owner, request) for owner in owners]
             error = rules.execution_error(unit, wanted, owners, in_preview=self._is_preview)
@@ -295,7 +299,9 @@ class ClaimGuard:
         """Find a new unit that has not run yet and may continue a leaving unit, possibly on a migrated state."""
         if request.work is not Work.TEARDOWN or _is_explicit(document):
             return None
-        unit, before, owners = request.unit, self._declared_at(document.source_commit), self._owners()
+        unit = request.unit
+        before = self._declared_at(document.source_commit)
+        owners = self._owners()
         unproven = [new for new in request.declared if new.declaration not in self._running_first]
         if error := rules.successor_error(unit, before, unproven, owners):
             return error
@@ -337,11 +343,13 @@ class ClaimGuard:
 
     def _declared_at(self, commit: str) -> Declarations:
         if commit not in self._declarations:
-            self._declarations[commit], workspace = {}, self._units.workspace
+            self._declarations[commit] = {}
+            workspace = self._units.workspace
             # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
             with suppress(NylError):
                 if commit not in workspace.declared_claims:
-                    project, content = workspace.project_at(commit), workspace.content(commit)
+                    project = workspace.project_at(commit)
+                    content = workspace.content(commit)
                     tree = partial(content.source_tree, workspace.objects, workspace.cache)
                     units = declared_claimants(project, content.folder, tree, workspace.driver_of)
                     workspace.declared_claims[commit] = {unit.declaration: unit for unit in units}
@@ -353,12 +361,14 @@ def claim_warnings(
     states: States, prepared: PreparedEnvironment, resolver: "Resolver", only: Set[str] | None, *, planning: bool
 ) -> list[Diagnostic]:
     """Warn about the scripts that drop a claim, and about the conflicts that no execution or plan step will report."""
-    ledger, warnings = resolver.ledger, []
+    ledger = resolver.ledger
+    warnings = []
     repository = states.store(prepared.environment).access.repository
     # The run's own guard must not load the ledger before the results of dead runs are imported.
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
-        spec, resolution = unit.rendered.spec, resolver.resolutions[name]
+        spec = unit.rendered.spec
+        resolution = resolver.resolutions[name]
         is_skipped = resolution.is_skipped or (only is not None and name not in only)
         if is_skipped or not (unit.is_script and "claims" in spec):
             continue
@@ -406,7 +416,8 @@ def _ends_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool
 
 def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
     """Read the claims of every other environment, including those on default refs that are no longer declared."""
-    project, found = states.workspace.worktree, dict[str, ReadState | NylError]()
+    project = states.workspace.worktree
+    found = dict[str, ReadState | NylError]()
     declared = project.declared
     if own in project.environments and project.environments[own].is_preview:
         from nyl.engine.prepare.previews import states_outside_checkout
@@ -437,7 +448,8 @@ def _claimants(states: States, state: ReadState | NylError | None) -> ClaimIndex
 
 def _recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None) -> Claimant:
     """Return a recorded unit's claims. Earlier versions stored none, so these are derived from its source."""
-    unit, applied = document.unit, observed is not None and observed.receipt is not None
+    unit = document.unit
+    applied = observed is not None and observed.receipt is not None
     claims = observed.claims if observed and observed.claims else document.claims
     if unit.kind == SCRIPT_KIND:
         claims = rules.script_claims(document, observed)

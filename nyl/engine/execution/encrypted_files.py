@@ -36,7 +36,8 @@ def guarded(
     only_plans = operation is Operation.PLAN or (operation is not Operation.NATIVE and hasattr(method, "confirms"))
     removes = removes_encrypted_files(driver)
     guard = _Guard(errors, context.restore, may_have_effects=not only_plans, removes=removes)
-    context.restore, context.before_effects = guard.restore, guard.before_effects
+    context.restore = guard.restore
+    context.before_effects = guard.before_effects
     try:
         guard.start()
         outcome = act(context)

@@ -128,7 +128,8 @@ class UnitExecutor(Struct, frozen=True):
         """Check whether an uncertain execution was applied."""
         from nyl.units.execution import inspect
 
-        unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        unit = recorded.unit
+        resolved = recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
         outcome = self.work(
             unit, recorded.place, lambda context: inspect(unit.driver, resolved, context, receipt), recorded=receipt
         )
@@ -138,7 +139,8 @@ class UnitExecutor(Struct, frozen=True):
         """Check a deployed unit for drift."""
         from nyl.units.execution import verify
 
-        unit, resolved = recorded.unit, recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        unit = recorded.unit
+        resolved = recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
         self.invocation.workspace.progress(self.environment, f"verifying {unit.name}")
         return self.work(
             unit, recorded.place, lambda context: verify(unit.driver, resolved, context, receipt), recorded=receipt
@@ -155,7 +157,8 @@ class UnitExecutor(Struct, frozen=True):
         """Tear down a recorded unit if its planned change is allowed."""
         from nyl.units.execution import plan_teardown, tear_down
 
-        unit, resolved = recorded.unit, recorded.unit.resolved(document.unit.environment, document.resolved_spec)
+        unit = recorded.unit
+        resolved = recorded.unit.resolved(document.unit.environment, document.resolved_spec)
         policies = None if recorded.is_partly_removed else self.policies_of(unit, document)
         if recorded.current:
             from nyl.engine.execution.exclusions import excluded_teardown
@@ -183,9 +186,11 @@ class UnitExecutor(Struct, frozen=True):
 
         environment = self.invocation.workspace.worktree.environments[self.environment]
         if isinstance(subject, DesiredUnit):
-            operation, versions = "teardown", policies.for_teardown(environment, subject)
+            operation = "teardown"
+            versions = policies.for_teardown(environment, subject)
         else:
-            operation, versions = "execute", policies.for_execution(environment, unit, subject)
+            operation = "execute"
+            versions = policies.for_execution(environment, unit, subject)
         check = PolicyCheck(
             self.invocation, self.slots, environment, unit.name, operation, versions, self.policy_results
         )
@@ -218,7 +223,8 @@ class UnitExecutor(Struct, frozen=True):
 
         With `cancel_on_error`, an exception such as KeyboardInterrupt stops the running tools instead of awaiting them.
         """
-        pool, name = WorkerPool(self.invocation.slot_count), self.environment
+        pool = WorkerPool(self.invocation.slot_count)
+        name = self.environment
         job = pool.map(lambda unit: partial(call, unit), set(units), needs)
         cancellation = self.invocation.workspace.cancellation if cancel_on_error else None
         return pool.run({name: job}, cancellation=cancellation)[name]
@@ -250,7 +256,8 @@ class UnitExecutor(Struct, frozen=True):
         starts_script = unit.is_script and operation is Operation.EXECUTE
         if request is not None and starts_script and (refused := self.claims.confirm(unit.name, request.wanted)):
             return self._refuse(unit, refused)
-        rendered, workspace = unit.rendered, self.invocation.workspace
+        rendered = unit.rendered
+        workspace = self.invocation.workspace
         spec = spec or rendered.spec
         admitted = admit_unit(spec, workspace.environ, self.secrets, secret_keys(unit.driver, rendered.spec), recorded)
         if missing := admitted.failure():
@@ -343,7 +350,8 @@ class UnitExecutor(Struct, frozen=True):
     def _context(
         self, unit: str, checkouts: Mapping[str, Path], temporary: Path, admitted: Admitted, sink: Sink
     ) -> UnitContext:
-        workspace, secret = self.invocation.workspace, self.invocation.workspace.secret_variables
+        workspace = self.invocation.workspace
+        secret = self.invocation.workspace.secret_variables
         passed = {name: value for name, value in admitted.variables.items() if workspace.environ.get(name) == value}
         received = (passed[name] for name in secret if name in passed)
         environment = workspace.worktree.environments.get(self.environment)

@@ -55,7 +55,8 @@ class ClaimFinder(Struct):
             return _STOPPED
 
         def act(context: "UnitContext") -> PlanOutcome:
-            context.check_claims, context.wants_only_claims = stop, True
+            context.check_claims = stop
+            context.wants_only_claims = True
             return plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
 
         invocation = self.executor.invocation
@@ -73,7 +74,8 @@ class ClaimFinder(Struct):
     def _prepare(self, name: str) -> PreparedEnvironment:
         if name not in self._prepared:
             invocation = self.executor.invocation
-            workspace, rendered = invocation.workspace, invocation.rendered.get(name)
+            workspace = invocation.workspace
+            rendered = invocation.rendered.get(name)
             if rendered is None or rendered.source.commit != self.commit:
                 declared = workspace.project_at(self.commit).environments[name]
                 rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
@@ -91,8 +93,10 @@ def probe_claims(
     """
     from nyl.units.execution import plan
 
-    name, spec = document.unit.name, document.resolved_spec
-    unit, found = prepared.units[name], list[Claims]()
+    name = document.unit.name
+    spec = document.resolved_spec
+    unit = prepared.units[name]
+    found = list[Claims]()
     can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
     if unit.is_script or not can_probe or (observed is not None and established(observed.claims)):
         return {}
@@ -102,7 +106,8 @@ def probe_claims(
             found.append(dict.fromkeys(claims, ABSENT) if context.claims_are_empty else claims)
             return _STOPPED
 
-        context.check_claims, context.wants_only_claims = stop, True
+        context.check_claims = stop
+        context.wants_only_claims = True
         outcome = plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
         return found[0] if found else outcome if isinstance(outcome, Failed) else {}
 

@@ -61,7 +61,8 @@ class PolicyCheck(Struct, frozen=True):
             outcome, output = self._check(version, planned.document, context, without_credentials)
             if context.cancellation.cancelled:
                 return Failed(FailureCategory.START, True, "the run was cancelled during a policy check", started=False)
-            policy, commit = version.policy, version.content.commit
+            policy = version.policy
+            commit = version.content.commit
             result = PolicyResult(policy.name, policy.enforcement, outcome, commit, output, version.origin)
             # The base's version and the pull request's appear as one unless they differ.
             results.setdefault((version.identity, outcome, output), result)
@@ -71,7 +72,8 @@ class PolicyCheck(Struct, frozen=True):
     def _check(
         self, version: PolicyVersion, document: bytes, context: UnitContext, without_credentials: PolicyOutcome
     ) -> tuple[PolicyOutcome, str]:
-        policy, output = version.policy, _Output(context.sink)
+        policy = version.policy
+        output = _Output(context.sink)
         is_ambiguous = sum(each.policy.name == policy.name for each in self.versions) > 1
         context.sink(f"Checking policy {policy.name}{f' from {version.origin}' if is_ambiguous else ''}")
         if error := admission_error(policy, self.environment):
@@ -139,7 +141,8 @@ class _Output(Struct):
         """Return at most MAX_OUTPUT characters, which include nyl's own explanation of a failure."""
         if reason:
             self.show(reason)
-        text, end = self.text.strip("\n"), f"\n{reason[: MAX_OUTPUT // 2]}" if reason else ""
+        text = self.text.strip("\n")
+        end = f"\n{reason[: MAX_OUTPUT // 2]}" if reason else ""
         if len(self.text) + len(end) > MAX_OUTPUT:
             text = text[: MAX_OUTPUT - len(end) - len(_TRUNCATED)] + _TRUNCATED
         return (text + end).lstrip("\n")

@@ -114,15 +114,18 @@ class Executions(Struct, frozen=True):
 
     def begin(self, name: str) -> Started:
         """Build a unit's desired document and reserve its claims."""
-        unit, resolution = self.units[name], self.resolver.resolutions[name]
-        recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
+        unit = self.units[name]
+        resolution = self.resolver.resolutions[name]
+        recorded = self.ledger.desired_of(name)
+        observed = self.ledger.observed_of(name)
         self._previous[name] = recorded
         document = with_secret_ranges(self.facts, desired_document(self.facts, unit, resolution, recorded))
         document = start_record(document, recorded, observed)
         previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous is not None:
             document = replace(document, previous_commit=previous)
-        found, commit = self.probe(document, observed) if self.probe else None, self.facts.source_commit
+        found = self.probe(document, observed) if self.probe else None
+        commit = self.facts.source_commit
         failure = found if isinstance(found, Failed) else None
         if isinstance(found, Failed):
             document = replace(document, claims=(recorded.claims if recorded else None) or {})
@@ -148,7 +151,8 @@ class Executions(Struct, frozen=True):
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
-        name, result = ended.unit, self._result(ended)
+        name = ended.unit
+        result = self._result(ended)
         request = self.claims.requests.get(name) if self.claims else None
         if request is not None:
             result = replace(result, observed=request.with_owner(result.observed))
@@ -162,7 +166,9 @@ class Executions(Struct, frozen=True):
 
     def _result(self, ended: Ended) -> Checkpoint:
         """Return a new receipt, or a condition with the previous receipt, artifacts and attestations."""
-        unit, document, outcome = ended.started.unit, ended.started.document, ended.outcome
+        unit = ended.started.unit
+        document = ended.started.document
+        outcome = ended.outcome
         if isinstance(outcome, Succeeded):
             approval = approval_of(self.facts, ended.started.decision)
             return receipt_checkpoint(self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval)
@@ -226,8 +232,10 @@ class Inspections(Struct):
 
     def begin(self, name: str) -> Started:
         """Start from the recorded document, so that a crash leaves the same execution uncertain."""
-        recorded, decision = self._read[name], self.resolver.resolutions[name].decision
-        environment, document = self.facts.environment, self.ledger.desired_of(name)
+        recorded = self._read[name]
+        decision = self.resolver.resolutions[name].decision
+        environment = self.facts.environment
+        document = self.ledger.desired_of(name)
         assert document is not None
         if isinstance(recorded, NylError):
             unreadable = Unknown(recorded.diagnostic.message)
@@ -237,12 +245,15 @@ class Inspections(Struct):
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return a receipt, with any later repair, if the execution was applied. Otherwise keep the condition."""
-        outcome, name, document = ended.outcome, ended.unit, ended.started.document
+        outcome = ended.outcome
+        name = ended.unit
+        document = ended.started.document
         observed = self.ledger.observed_of(name)
         assert isinstance(outcome, Succeeded | NotApplied | Unknown)
         self.ledger.inspected[name] = outcome
         if isinstance(outcome, Succeeded):
-            unit, approval = ended.started.unit, self.ledger.takeover.approvals.get(name)
+            unit = ended.started.unit
+            approval = self.ledger.takeover.approvals.get(name)
             checkpoint = receipt_checkpoint(
                 self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval
             )

@@ -130,7 +130,8 @@ class Dispatcher:
         ends = [at + self._timeouts[name] for name, at in began.items()]
         queued = [*starting, *(self._timeouts[name] for name in self._futures if name not in began)]
         if queued:
-            now, turns = self._clock.now(), math.ceil(len(queued) / self._slots)
+            now = self._clock.now()
+            turns = math.ceil(len(queued) / self._slots)
             free_at = now if len(began) + len(queued) <= self._slots else max([now, *ends])
             ends.append(free_at + max(queued) * turns)
         return max(ends, default=None)
@@ -182,7 +183,8 @@ class Dispatcher:
 
     def _work(self, started: Started) -> None:
         self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
-        began_at, tick = self._clock.now(), self._clock.monotonic()
+        began_at = self._clock.now()
+        tick = self._clock.monotonic()
         self._began[started.unit.name] = began_at
         outcome: AnyOutcome
         faults.point(f"before work on {started.unit.name}")
@@ -368,7 +370,9 @@ class Scheduler:
         self._must_push = True
 
     def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:
-        agenda, dispatcher, timeout = dispatch.agenda, dispatch.dispatcher, self._resolution_timeout
+        agenda = dispatch.agenda
+        dispatcher = dispatch.dispatcher
+        timeout = self._resolution_timeout
         starting = {name: agenda.begin(name) for name in names if name not in dispatch.evaluations}
         resolved_by = self._clock.now() + timeout
         # An evaluation has no start record, and needs a push only to extend the lease.
@@ -424,7 +428,8 @@ class Scheduler:
         return True
 
     def _start(self, started: Started, dispatch: _Dispatch) -> None:
-        name, desired = started.unit.name, dispatch.agenda.ledger.desired
+        name = started.unit.name
+        desired = dispatch.agenda.ledger.desired
         if name not in self._before:
             self.outcome.dispatched.append(name)
         self._before[name] = desired.get(name)
@@ -434,5 +439,6 @@ class Scheduler:
 
 def _continues(ended: Ended, before: ObservedUnit | None) -> bool:
     """Return whether a waiting teardown continues in this run, which requires that it made progress."""
-    outcome, wait = ended.outcome, before.teardown if before else None
+    outcome = ended.outcome
+    wait = before.teardown if before else None
     return isinstance(outcome, Waiting) and outcome.again and (wait is None or wait.progress != outcome.progress)

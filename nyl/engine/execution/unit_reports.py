@@ -93,7 +93,8 @@ def run_verdict(
             outputs=_outputs(unit, observed) if isinstance(ended.outcome, Succeeded) else None,
             location=unit.rendered.location,
         )
-    detail, stop = resolution.decision.reason, _stop_of(unit, resolution, ledger)
+    detail = resolution.decision.reason
+    stop = _stop_of(unit, resolution, ledger)
     if end.unstarted:
         detail = why_not_started(outcome) or detail
         stop = Stop(Cause.RUN_STOPPED, detail, Grant())
@@ -106,7 +107,8 @@ def run_verdict(
         imported = unit.name in ledger.takeover.imported and result is Result.CURRENT
         result = _imported_result(observed, result, imported=imported)
         if condition is not None:
-            detail, stop = condition.reason, condition_stop(condition, recovers=True)
+            detail = condition.reason
+            stop = condition_stop(condition, recovers=True)
     has_outputs = resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)
     report = replace(
         _recorded_report(unit, resolution, ledger, result),
@@ -303,7 +305,8 @@ def _describe_pending_work(unit: CheckedUnit, resolution: Resolution, ledger: Le
 
 
 def _held_document(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> DesiredUnit | None:
-    recorded, hold = ledger.desired_of(unit.name), ledger.holds.get(unit.name)
+    recorded = ledger.desired_of(unit.name)
+    hold = ledger.holds.get(unit.name)
     if recorded is None:
         return None
     kind = (unit.rendered.api_version, unit.rendered.kind)
@@ -336,7 +339,8 @@ def _recorded_report(
 
 
 def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop | None:
-    stop, observed = resolution.decision.stop, ledger.observed_of(unit.name)
+    stop = resolution.decision.stop
+    observed = ledger.observed_of(unit.name)
     if resolution.status is DecisionStatus.HELD:
         return stop or Stop(Cause.HELD, resolution.decision.reason, hold_reason=ledger.hold_reason(unit.name))
     if stop is None or stop.cause not in (Cause.FAILED, Cause.UNCERTAIN):
@@ -397,7 +401,8 @@ def _status_detail(observed: ObservedUnit | None, status: DecisionStatus, otherw
     """Prefer an uncertain condition's reason, and append any repair."""
     if status is DecisionStatus.HELD:
         return otherwise
-    condition, repair = observed.condition if observed else None, repair_of(observed)
+    condition = observed.condition if observed else None
+    repair = repair_of(observed)
     if condition is not None and condition.state is ConditionState.UNCERTAIN:
         otherwise = condition.reason
     elif status is DecisionStatus.AWAITING_APPROVAL:

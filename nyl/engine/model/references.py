@@ -231,7 +231,8 @@ def read_requirements(environment: str, unit: RenderedUnit, references: Iterable
             producers[f"/dependsOn/{index}"] = unit.depends_on[index]
     for pointer, producer in producers.items():
         fields = get(unit.spec, pointer)
-        names, all_declared = tuple(fields.get("attestations", ())), fields.get("evidence") == "attested"
+        names = tuple(fields.get("attestations", ()))
+        all_declared = fields.get("evidence") == "attested"
         if names or all_declared:
             yield Requirement(pointer, producer.seen_from(environment), names, all_declared)
 
@@ -241,7 +242,8 @@ def check_requirement(requirement: Requirement, consumer: RenderedUnit, producer
 
     Raises NYL-ATTESTATIONS-UNSUPPORTED and NYL-ATTESTATION-UNDECLARED.
     """
-    declared, address = declared_names(producer.spec), requirement.producer
+    declared = declared_names(producer.spec)
+    address = requirement.producer
 
     def error(code: Code, problem: str, fix: str) -> NylError:
         message = f"`{field_path(requirement.pointer, 'spec')}` of unit {consumer.name} requires {problem}."
@@ -449,7 +451,8 @@ def _is_pointer(text: str) -> bool:
 
 
 def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> PromotionReference:
-    body, example = written[_PROMOTION_KEY], "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
+    body = written[_PROMOTION_KEY]
+    example = "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
     if len(written) != 1 or not isinstance(body, Mapping):
         raise _invalid(unit, pointer, "must have `fromPromotion` as its only key, with a mapping as its value", example)
     for field in sorted(body.keys() & {"paths", "record"}):

@@ -71,7 +71,8 @@ class CheckoutRequest(Struct, frozen=True):
 
         Only a clone with `all_submodules` gets those that are not inputs.
         """
-        content, is_clone = self.content, self.paths is None
+        content = self.content
+        is_clone = self.paths is None
         submodules = [
             path for path in content.entries.submodules if (is_clone and all_submodules) or path in self.inputs
         ]
@@ -315,7 +316,8 @@ def _unfiltered_files(contents: FilteredContents, driver: "Driver", *, is_clone:
     for cause, paths in unavailable.items():
         fix = f"if the unit reads these files, {cause.fix}"
         if cause.uses_stored_content:
-            state, fix = "has the stored content of", f"if the unit needs the filtered content, {cause.fix}"
+            state = "has the stored content of"
+            fix = f"if the unit needs the filtered content, {cause.fix}"
         elif removes_encrypted_files(driver):
             state = "does not contain"
         else:

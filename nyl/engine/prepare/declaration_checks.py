@@ -62,12 +62,14 @@ def filter_warnings(workspace: Workspace, commit: str | None) -> Iterator[Diagno
     """Return a warning for each Git filter that may hide declarations in a commit."""
     if commit is None:
         return
-    project, listing = workspace.partial_project_at(commit), workspace.listing(commit)
+    project = workspace.partial_project_at(commit)
+    listing = workspace.listing(commit)
     filters = committed_filters(workspace.repository, workspace.objects, listing, project.files)
     if not filters:
         return
 
-    files, hidden = CommitFiles(workspace, commit), dict[str, list[str]]()
+    files = CommitFiles(workspace, commit)
+    hidden = dict[str, list[str]]()
     reported = {skipped.location.file for skipped in project.unreadable()}
     for file, name in filters.items():
         if file not in reported and files.may_hide_declarations(file):
@@ -164,7 +166,8 @@ class CommitFiles:
         """The filtered files that the working tree has in decoded form, as after `git-crypt unlock`."""
         from nyl.project.parsing.envelope_scan import encoding_problem
 
-        workspace, texts = self._workspace, {}
+        workspace = self._workspace
+        texts = {}
         for file in self.filters:
             checked_out = workspace.worktree_files.entry(file)
             if checked_out == self.listing[file]:

@@ -29,7 +29,8 @@ _WORD = re.compile(r"[\w.-]+")
 _SHARED = frozenset({FILE_NAME, "Environment", "EnvironmentGroup"})
 """Words that mark a change which may affect every unit."""
 _LITERAL_POLICY = re.compile(r"""\bdeletionPolicy["']?: *["']?(Retain|Teardown)\b""")
-_FIRST_BATCH, _LARGEST_BATCH = 8, 2048
+_FIRST_BATCH = 8
+_LARGEST_BATCH = 2048
 
 _Rename = frozenset[str]
 """A unit's name and the names in its `movedFrom`."""
@@ -48,7 +49,8 @@ class RenameHistory(Struct):
         commit = document.source_commit
         if commit not in self._between:
             self._between[commit] = self._renames_since(commit)
-        renames, names = self._between[commit], frozenset({document.unit.name})
+        renames = self._between[commit]
+        names = frozenset({document.unit.name})
         if renames is None:
             return None
         while (linked := names.union(*(rename for rename in renames if rename & names))) != names:
@@ -206,7 +208,8 @@ class _Commit:
 
     def _declaration(self, document: UnitDocument) -> Declaration | None:
         """Return a document's declaration, or None if its spec is empty in this environment."""
-        rendered, policy = self._enabled.get(document.name), None
+        rendered = self._enabled.get(document.name)
+        policy = None
         try:
             is_rendered = rendered is not None and rendered.location == document.location
             spec = (
@@ -216,15 +219,19 @@ class _Commit:
                 return None
             policy = policy_of(spec)
         except NylError:
-            spec, policy = {}, self._written_policy(document)
-        selected, former = self._environment.selects(document.labels), tuple(_former_names(spec))
-        file, enabled = document.location.file, spec.get("enabled") is not False
+            spec = {}
+            policy = self._written_policy(document)
+        selected = self._environment.selects(document.labels)
+        former = tuple(_former_names(spec))
+        file = document.location.file
+        enabled = spec.get("enabled") is not False
         return Declaration(document.name, file, policy, selected, document.labels, former, document.templated, enabled)
 
     def _written_policy(self, document: UnitDocument) -> DeletionPolicy | None:
         """Return the policy in the text of a spec that does not render, unless it is ambiguous."""
         text = re.sub(r"(?<!\S)#.*", "", self._project.spec_text(document))
-        literals, rest = set(_LITERAL_POLICY.findall(text)), _LITERAL_POLICY.sub("", text).lower()
+        literals = set(_LITERAL_POLICY.findall(text))
+        rest = _LITERAL_POLICY.sub("", text).lower()
         if len(literals) > 1 or "deletionpolicy" in rest or "retain" in rest:
             return None
         if literals:
@@ -261,7 +268,8 @@ class _History:
     def changed_words(self, commit: str) -> frozenset[str]:
         """Return the words in the resource files that differ between a commit and its child."""
         if commit not in self._words:
-            start, size = self._order.index(commit), min(_FIRST_BATCH + len(self._words), _LARGEST_BATCH)
+            start = self._order.index(commit)
+            size = min(_FIRST_BATCH + len(self._words), _LARGEST_BATCH)
             pairs = [(each, self.children[each]) for each in self._order[start : start + size]]
             changes = changed_blobs(self._workspace.repository, pairs, (*SUFFIXES, FILE_NAME))
             blobs = self._workspace.objects.read_many(oid for files in changes.values() for _, oid in files)

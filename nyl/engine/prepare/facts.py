@@ -21,7 +21,8 @@ _CLOCK_SKEW_SECONDS = 86400
 
 def read_facts(workspace: Workspace, commits: Iterable[str | None], state: Repository | None = None) -> Facts:
     """Describe commits with one Git process, and with a second one if `state` is another repository."""
-    wanted, found = set(filter(None, commits)), dict[str, CommitSummary]()
+    wanted = set(filter(None, commits))
+    found = dict[str, CommitSummary]()
     with suppress(NylError):
         found |= summarize_commits(workspace.repository, wanted)
         if state is not None and state.git_dir != workspace.repository.git_dir:
@@ -45,14 +46,16 @@ def with_authors(
     sections: Iterable[EnvironmentReport], repositories: Mapping[str, Repository]
 ) -> tuple[EnvironmentReport, ...]:
     """Add the author of each last run, with one Git process per state repository. `repositories` is by environment."""
-    sections, authors = tuple(sections), dict[str, str]()
+    sections = tuple(sections)
+    authors = dict[str, str]()
     groups = defaultdict[object, list[EnvironmentReport]](list)
     for section in sections:
         if section.environment in repositories and any(unit.last_run for unit in section.units):
             groups[repositories[section.environment].git_dir].append(section)
     for group in groups.values():
         times = (unit.last_run.at for section in group for unit in section.units if unit.last_run)
-        since, tips = min(times).ns // 10**9 - _CLOCK_SKEW_SECONDS, {section.observed or "" for section in group}
+        since = min(times).ns // 10**9 - _CLOCK_SKEW_SECONDS
+        tips = {section.observed or "" for section in group}
         with suppress(NylError):
             authors |= authors_by_trailer(repositories[group[0].environment], tips, RUN_ID, since)
 

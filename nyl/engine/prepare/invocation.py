@@ -97,7 +97,8 @@ class Invocation(Struct, dict=True):
 
     def _newer_policies(self, commit: str) -> str | None:
         """Return the default branch's last known tip if it declares policies and `commit` does not contain it."""
-        workspace, remote = self.workspace, SourceRemote(self.workspace)
+        workspace = self.workspace
+        remote = SourceRemote(self.workspace)
         with suppress(NylError):  # Without a default branch, or without a project on it, there are no such policies.
             refs = [remote.default_pattern]
             tips = map(workspace.objects.resolve, refs) if remote.is_embedded else remote.fetched_tips(refs)

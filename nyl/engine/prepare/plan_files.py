@@ -64,7 +64,8 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
 
     A report that was reformatted is returned unchanged.
     """
-    content, digest = bytearray(), hashlib.sha256()
+    content = bytearray()
+    digest = hashlib.sha256()
     with file.open("rb") as lines:
         for line in lines:
             digest.update(line)

@@ -76,7 +76,8 @@ class PolicySet:
     @property
     def changes(self) -> PolicyChanges | None:
         """How the checkout's policies differ from those of the base branch, if they do."""
-        own, base = self._own, self._own if self._base is None else self._base
+        own = self._own
+        base = self._own if self._base is None else self._base
         changes = PolicyChanges(
             added=tuple(sorted(own.keys() - base.keys())),
             changed=tuple(sorted(name for name in own.keys() & base if own[name].identity != base[name].identity)),
@@ -109,7 +110,8 @@ class PolicySet:
         """Select in name order, base first. `undeclared` has the labels for a commit that does not declare the unit."""
         selected: list[PolicyVersion] = []
         for version in (*(self._base or {}).values(), *self._own.values()):
-            policy, declared = version.policy, version.project.environments.get(environment.name, environment)
+            policy = version.policy
+            declared = version.project.environments.get(environment.name, environment)
             if not policy.selects_environment(declared.labels):
                 continue
             if policy.unit_labels:
@@ -220,7 +222,8 @@ def _unreadable(commit: str, cause: Diagnostic) -> NylError:
 
 def _base_commit(workspace: Workspace, branch: str, *, is_required: bool) -> str | None:
     """Return the base branch's tip. Raises NYL-REMOTE-UNAVAILABLE, and NYL-SOURCE-MISSING if it is required."""
-    remote, ref = SourceRemote(workspace), f"refs/heads/{branch}"
+    remote = SourceRemote(workspace)
+    ref = f"refs/heads/{branch}"
     tip = remote.tips(ref).get(ref)
     if tip is None and is_required:
         raise NylError(

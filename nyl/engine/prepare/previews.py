@@ -32,7 +32,8 @@ _SAMPLES = ("sample-1", "sample-2")
 
 def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
     """Return a preview's record with its links. Sensitive outputs are not stored, and so cannot become links."""
-    record, links = snapshot.record.preview, {}
+    record = snapshot.record.preview
+    links = {}
     assert record is not None
     for unit, observed in sorted(snapshot.observed.items()):
         receipt = observed.receipt
@@ -99,7 +100,8 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     for name, location in {*upstream, *states.default_locations().items()}:
         if name in declared and declared[name].state == location:
             continue
-        label, store = f"{name} on {location.desired_ref}", states.unchecked_at(name, location)
+        label = f"{name} on {location.desired_ref}"
+        store = states.unchecked_at(name, location)
         try:
             found[label] = store, store.read(cached=True)
         except NylError as error:
@@ -128,7 +130,8 @@ def template_problems(
     own = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
     # Both samples can have the same conflict with a declared environment.
     conflicts = {problem.unit: problem for problem in reversed(claim_problems((*declared, *own), (first, second)))}
-    units, twins = check.units[first], check.units[second]
+    units = check.units[first]
+    twins = check.units[second]
     shared = filter(None, (_sharing_warning(unit, twins[name]) for name, unit in units.items() if name in twins))
     inputs = check_inputs(samples[0], units.values())
     return tuple(_about(template, problem) for problem in (*inputs, *reversed(conflicts.values()), *shared))
@@ -140,7 +143,8 @@ def _about(template: EnvironmentTemplate, problem: Diagnostic) -> Diagnostic:
 
 def _sharing_warning(unit: CheckedUnit, twin: CheckedUnit) -> Diagnostic | None:
     """Compare the two samples of a Command that has no claims."""
-    spec, other = unit.rendered.spec, twin.rendered.spec
+    spec = unit.rendered.spec
+    other = twin.rendered.spec
     if not unit.is_script or "teardown" not in spec or "claims" in spec:
         return None
     if teardown_inputs(spec) != teardown_inputs(other) or selects_by_environment(spec, other):

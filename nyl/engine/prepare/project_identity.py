@@ -66,7 +66,8 @@ class ProjectOwnership:
 
     def conflict(self, owner: RecordedOwner) -> Conflict | None:
         """Return a conflict if the owner is another project. Raises NYL-REMOTE-UNAVAILABLE."""
-        own, other = project_identity(self._workspace), owner.project
+        own = project_identity(self._workspace)
+        other = owner.project
         if not self._is_same_repository(owner, own.repository):
             return Conflict(
                 f"a project in {other.repository or f'the repository that contains commit {owner.commits[0]}'}",
@@ -90,7 +91,8 @@ class ProjectOwnership:
 
     def project_in(self, commit: str, path: str) -> Project | None:
         """Return the project in one of a commit's `project_paths`; None if it is invalid."""
-        workspace, file = self._workspace, _config_file(path)
+        workspace = self._workspace
+        file = _config_file(path)
         tree = CommitTree(workspace.objects, commit, path, workspace.listing(commit))
         with suppress(NylError):
             return discover(tree, load_config(tree.read_many([file])[file], file), workspace.kinds, workspace.cache)
@@ -99,7 +101,8 @@ class ProjectOwnership:
     def _is_same_repository(self, owner: RecordedOwner, own_url: str | None) -> bool:
         if owner.in_own_repository:
             return True
-        url, previous = owner.project.repository, self._workspace.config.project.previous_repositories
+        url = owner.project.repository
+        previous = self._workspace.config.project.previous_repositories
         if url is not None:
             known = {comparable_url(candidate) for candidate in (own_url, *previous) if candidate}
             # A renamed or mirrored repository has the latest commit. A fork that diverged has only older ones.
@@ -109,7 +112,8 @@ class ProjectOwnership:
         return any(commit in previous or self._has_commit(commit) for commit in owner.commits)
 
     def _was_moved(self, owner: RecordedOwner) -> bool:
-        workspace, path = self._workspace, owner.project.path
+        workspace = self._workspace
+        path = owner.project.path
         location = Location(workspace.config.file)
         previous = workspace.config.project.previous_paths
         is_listed = path in (local_path(entry, workspace.project_folder, location) for entry in previous)

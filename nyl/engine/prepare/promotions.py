@@ -83,7 +83,9 @@ def recorded_source(states: States, environment: Environment, *, required: bool)
 
     Unless a record is `required`, the commit of the last reconcile replaces a missing one, or else HEAD.
     """
-    workspace, store, path = states.workspace, states.store(environment), environment.source.promotion_path or ""
+    workspace = states.workspace
+    store = states.store(environment)
+    path = environment.source.promotion_path or ""
     for invalid in source_errors(workspace.worktree, environment):
         raise invalid
     try:
@@ -113,7 +115,8 @@ def _last_reconciled(snapshot: StateSnapshot) -> str | None:
 
 def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> None:
     """Raise PromotionChangedError unless the leased state has the record that selected the source commit."""
-    path, source = prepared.environment.source.promotion_path, prepared.source
+    path = prepared.environment.source.promotion_path
+    source = prepared.source
     if path is None or source.override or source.snapshot or snapshot.promotions.get(path) == source.promotion:
         return
     raise PromotionChangedError(
@@ -133,7 +136,8 @@ def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> 
 
 def unapplied_records(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> list[PromotionRecord]:
     """Return the records that a reconcile would apply for the first time."""
-    stored, newest = snapshot.environment_record, applied_sequence(prepared, snapshot) or 0
+    stored = snapshot.environment_record
+    newest = applied_sequence(prepared, snapshot) or 0
     applied = (stored.applied_promotion_sequence if stored else None) or 0
     return [record for record in snapshot.promotions.values() if applied < record.sequence <= newest]
 
@@ -159,5 +163,6 @@ def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environmen
 
 def restores_promoted_commit(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
     """Return whether the promoted commit replaces another recorded one, such as a hotfix."""
-    source, stored = prepared.source, snapshot.environment_record
+    source = prepared.source
+    stored = snapshot.environment_record
     return source.promotion is not None and stored is not None and stored.source_commit != source.commit

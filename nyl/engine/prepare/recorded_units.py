@@ -96,7 +96,8 @@ class RecordedUnits(Struct, dict=True):
     def source_paths(self, document: DesiredUnit, unit: CheckedUnit) -> dict[str, tuple[SourceTree, str]]:
         """Return the tree and path of each of a unit's source fields, by pointer. Raises NYL-SOURCE-MISSING."""
         inputs = declared_inputs(unit)
-        contents, paths = self._unit_contents(document, inputs), {}
+        contents = self._unit_contents(document, inputs)
+        paths = {}
         for source in inputs.sources:
             content = contents[source.pointer]
             paths[source.pointer] = (self._inputs.tree(content), content.rooted(source.path))
@@ -139,7 +140,8 @@ class RecordedUnits(Struct, dict=True):
         override = self.source_commit
         if override is not None:
             return self._content(None, override)
-        commit, state = document.source_commit, self.state_repository
+        commit = document.source_commit
+        state = self.state_repository
         if self.workspace.objects.resolve(commit) is None and state.resolve(commit) is not None:
             hand_over(commit, state, self.workspace.repository)
         if document.unit.kind == SCRIPT_KIND and document.deletion is not None:
@@ -169,7 +171,8 @@ class RecordedUnits(Struct, dict=True):
 
     def _main_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
         for commit in self._versions.commits_with_spec(document):
-            content, unit = self._content(None, commit), self._checked(document)
+            content = self._content(None, commit)
+            unit = self._checked(document)
             fields = (source.pointer for source in declared_inputs(unit).sources if _follows_main(document, source))
             contents = dict.fromkeys((MAIN, *fields), content)
             if self._has_recorded_files(document, contents, contents.keys()):

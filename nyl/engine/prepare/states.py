@@ -137,7 +137,8 @@ class States(Struct, dict=True):
         return snapshot
 
     def _fetched_undeclared(self) -> dict[str, StateLocation]:
-        repository, declared = self.workspace.repository, self.workspace.worktree.declared
+        repository = self.workspace.repository
+        declared = self.workspace.worktree.declared
         remote = remote_name(repository)
         branches = refs_below(repository, f"refs/remotes/{remote}/nyl" if remote else "refs/heads/nyl")
         listing = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
@@ -176,7 +177,8 @@ class States(Struct, dict=True):
 
     def preview_refs(self) -> Mapping[str, str]:
         """List the previews' refs and all default coordination refs, with at most one fetch."""
-        remote, patterns = own_remote(self.workspace), (*_PREVIEWS.tips, *_PREVIEWS.complete)
+        remote = own_remote(self.workspace)
+        patterns = (*_PREVIEWS.tips, *_PREVIEWS.complete)
         listing = self._fetcher.cached(remote, patterns)
         if listing is None and isinstance(remote, Remote):
             return self._fetcher.fetch(remote, _DEFAULT, _PREVIEWS)
@@ -239,7 +241,8 @@ class States(Struct, dict=True):
 
     def store_at(self, environment: str, location: StateLocation) -> StateStore:
         """Open the remote state at any location, ignoring its local copy."""
-        workspace, url = self.workspace, _url(location)
+        workspace = self.workspace
+        url = _url(location)
         if url is None:
             return self._open(environment, location, own_remote(workspace))
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
@@ -265,7 +268,8 @@ class States(Struct, dict=True):
         return refs
 
     def _local_at(self, name: str, location: StateLocation) -> StateStore:
-        workspace, url = self.workspace, _url(location)
+        workspace = self.workspace
+        url = _url(location)
         if url is not None:
             original: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:
@@ -279,7 +283,8 @@ class States(Struct, dict=True):
     def _open(
         self, environment: str, location: StateLocation, remote: RefStore, *, is_local: bool = False
     ) -> StateStore:
-        workspace, repository = self.workspace, remote.repository
+        workspace = self.workspace
+        repository = remote.repository
         is_own = repository is workspace.repository
         parts = StateParts(
             repository=repository,
@@ -317,7 +322,8 @@ class WorkspaceOwner:
 
     def check(self, snapshot: StateSnapshot) -> None:
         """Raise NYL-STATE-FOREIGN if the state belongs to another project."""
-        name, commits = snapshot.environment, self._source_commits(snapshot)
+        name = snapshot.environment
+        commits = self._source_commits(snapshot)
         owner = RecordedOwner(
             _identity(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
             commits,
@@ -339,7 +345,8 @@ class WorkspaceOwner:
             )
 
     def _source_commits(self, snapshot: StateSnapshot) -> tuple[str, ...]:
-        latest, runs = snapshot.environment_record, (run.record for run in snapshot.runs.values())
+        latest = snapshot.environment_record
+        runs = (run.record for run in snapshot.runs.values())
         commits = (
             snapshot.record.preview.source_commit if snapshot.record.preview else None,
             latest.source_commit if latest else None,
@@ -351,7 +358,8 @@ class WorkspaceOwner:
 
     def _inferred_path(self, snapshot: StateSnapshot, commits: tuple[str, ...]) -> str:
         """Infer the owner of a state without a `project` field from the best match in its source commit."""
-        own, ownership = self._workspace.project_folder, self._ownership
+        own = self._workspace.project_folder
+        ownership = self._ownership
         for commit in commits:
             paths = ownership.project_paths(commit)
             if len(paths) == 1:
@@ -366,7 +374,8 @@ class WorkspaceOwner:
         """Return the number of recorded facts that a project's declarations reproduce."""
         if project is None or snapshot.environment not in project.environments:
             return 0
-        environment, latest = project.environments[snapshot.environment], snapshot.environment_record
+        environment = project.environments[snapshot.environment]
+        latest = snapshot.environment_record
         units = project.render_adding(environment, Problems()).units
         started = {name: doc for run in snapshot.runs.values() for name, doc in run.desired.items()}
         recorded = {**started, **snapshot.desired}
@@ -527,8 +536,10 @@ def _identity(record: StateRecord) -> ProjectIdentity | None:
 
 def _runner(environ: Mapping[str, str]) -> str:
     if environ.get("GITHUB_ACTIONS") == "true" and environ.get("GITHUB_RUN_ID"):
-        server, repository = environ.get("GITHUB_SERVER_URL", ""), environ.get("GITHUB_REPOSITORY", "")
-        run, attempt = environ["GITHUB_RUN_ID"], environ.get("GITHUB_RUN_ATTEMPT", "1")
+        server = environ.get("GITHUB_SERVER_URL", "")
+        repository = environ.get("GITHUB_REPOSITORY", "")
+        run = environ["GITHUB_RUN_ID"]
+        attempt = environ.get("GITHUB_RUN_ATTEMPT", "1")
         return f"{server}/{repository}/actions/runs/{run}/attempts/{attempt}"
     user = environ.get("USER") or environ.get("LOGNAME") or "unknown"
     return f"{user}@{os.uname().nodename or 'localhost'}"

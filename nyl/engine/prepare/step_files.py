@@ -55,7 +55,8 @@ class StepFiles(Struct):
 
     def warning(self, recorded: DesiredUnit, document: DesiredUnit, *, is_kept: bool) -> Diagnostic | None:
         """Warn if the steps' new files are unsafe. `is_kept` is whether the recorded commit stays in use."""
-        changes, unit = self.changes(recorded, document), document.unit
+        changes = self.changes(recorded, document)
+        unit = document.unit
         if not (changes.missing or changes.undeployed):
             return None
         commit = recorded.source_commit[:12]

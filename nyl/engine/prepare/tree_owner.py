@@ -138,7 +138,9 @@ def check_output_project(
     workspace: Workspace, target: DeploymentTarget, folder: Path, index: Index, *, offline: bool
 ) -> None:
     """Raise NYL-TREE-FOREIGN if another project rendered the tree in an output directory."""
-    file, root, head = folder.resolve() / INDEX_PATH, workspace.root.resolve(), workspace.head_files
+    file = folder.resolve() / INDEX_PATH
+    root = workspace.root.resolve()
+    head = workspace.head_files
     is_own = bool(head and file.is_relative_to(root) and head.entry(file.relative_to(root).as_posix()))
     conflict = ProjectOwnership(workspace, offline=offline).conflict(_owner(workspace, index, in_own_repository=is_own))
     if conflict is not None:

@@ -45,7 +45,9 @@ class UnitVersions:
 
     def with_producers(self, name: str, commit: str) -> set[str]:
         """Return a unit and the units of its environment that it depends on, directly or not."""
-        units, found, pending = self._linked_units(commit), set[str](), [name]
+        units = self._linked_units(commit)
+        found = set[str]()
+        pending = [name]
         while pending:
             if (unit := units.get(pending.pop())) is not None and unit.name not in found:
                 found.add(unit.name)
@@ -67,7 +69,8 @@ class UnitVersions:
         environment = workspace.worktree.environments.get(self._environment)
         if environment is None:
             return
-        history, refs = DeclarationHistory(workspace, environment), SourceRemote(workspace).refs
+        history = DeclarationHistory(workspace, environment)
+        refs = SourceRemote(workspace).refs
         # A state branch has no project.
         for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
             lineage = history.lineage(document.unit, tip)
@@ -76,7 +79,9 @@ class UnitVersions:
                 yield from (commit for commit in commits if self._has_spec(document, commit))
 
     def _has_spec(self, document: DesiredUnit, commit: str) -> bool:
-        units, recorded, sources = self.units_at(commit), document.unit, document.inputs.sources
+        units = self.units_at(commit)
+        recorded = document.unit
+        sources = document.inputs.sources
         for name in (recorded.name, *former_names(document)):
             unit = units.get(name)
             if unit is not None and (unit.api_version, unit.kind) == (recorded.api_version, recorded.kind):
@@ -85,7 +90,8 @@ class UnitVersions:
         return False
 
     def _render(self, commit: str) -> Mapping[str, RenderedUnit]:
-        project, problems = self._workspace.partial_project_at(commit), Problems()
+        project = self._workspace.partial_project_at(commit)
+        problems = Problems()
         environment = self._environment_in(project)
         if environment is None:
             return {}
@@ -94,7 +100,8 @@ class UnitVersions:
 
     def _link(self, commit: str) -> Mapping[str, RenderedUnit]:
         """Return the units with the dependencies that their Terragrunt files declare."""
-        units, workspace = self.units_at(commit), self._workspace
+        units = self.units_at(commit)
+        workspace = self._workspace
         if not any(map(is_terragrunt, units.values())):
             return units
         from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
@@ -125,8 +132,10 @@ class UnitVersions:
         return UnitVersion(files={(MAIN, path): (entry.oid, entry.is_executable) for path, entry in entries})
 
     def _files(self, unit: RenderedUnit, commit: str) -> dict[tuple[str, str], tuple[str, bool]]:
-        workspace, driver = self._workspace, self._workspace.driver_of(unit)
-        inputs, content = inputs_of(unit, driver), workspace.content(commit)
+        workspace = self._workspace
+        driver = self._workspace.driver_of(unit)
+        inputs = inputs_of(unit, driver)
+        content = workspace.content(commit)
         tree = content.source_tree(workspace.objects, workspace.cache)
         local = (MAIN, *(source.pointer for source in inputs.sources if source.revision is None))
         selection = select_inputs(

@@ -139,7 +139,8 @@ class _Completions(Struct):
         source = self.source
         if source is None or not callable(getattr(unit.driver, "complete", None)):
             return unchanged_completion(unit, spec)
-        driver, resolved = cast(Completes, unit.driver), unit.resolved(self.environment, spec)
+        driver = cast(Completes, unit.driver)
+        resolved = unit.resolved(self.environment, spec)
         key = (unit.name, digest(spec))
         if key not in self.known:
             with self.lock:  # drivers need not complete units concurrently
@@ -273,7 +274,8 @@ def expand_units(
                 unit, "the expanded spec", partial(cast(Expands, driver).expand, unit.spec, project)
             )
         except NylError as error:
-            cause, location = error.diagnostic, error.diagnostic.location or unit.location
+            cause = error.diagnostic
+            location = error.diagnostic.location or unit.location
             problems.add(
                 NylError(cause.code, cause.message, cause.fix, environment=environment, unit=name, location=location)
             )
@@ -377,7 +379,8 @@ def _path_of(
         message = f"The reference at `{field_path(reference.pointer, 'spec')}` of unit {unit.name} {problem}."
         return NylError(Code.PROMOTION_INVALID, message, fix, unit=unit.name, location=unit.location)
 
-    named, value = reference.path, reference.value
+    named = reference.path
+    value = reference.value
     if named and named not in paths:
         raise invalid(f"uses PromotionPath {named}, which was not found", suggest(named, paths, "PromotionPath"))
     incoming = [path for path in paths.values() if path.to_environment == environment and named in ("", path.name)]
@@ -455,7 +458,8 @@ def _check_claims(units: Mapping[str, RenderedUnit], expansions: Mapping[str, Ex
             owner = owners.setdefault(claim, name)
             if owner == name:
                 continue
-            unit, other = units[name], units[owner]
+            unit = units[name]
+            other = units[owner]
             yield NylError(
                 Code.RESOURCE_CLAIMED,
                 f"Unit {name} claims {claim}, which unit {owner} ({other.location}) already claims.",

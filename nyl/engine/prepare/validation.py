@@ -229,7 +229,9 @@ def declared_claimants(
         rendering = project.render_adding(environment, Problems())
         yield from (Claimant(name, broken, "", None) for broken in rendering.broken)
         for unit in rendering.units.values():
-            driver, claims, sources = driver_of(unit), None, set[str]()
+            driver = driver_of(unit)
+            claims = None
+            sources = set[str]()
             if not has_claims(driver, unit.spec):
                 continue
             with suppress(NylError):
@@ -353,7 +355,8 @@ def _error(
 
 def _selector_errors(project: Project, path: PromotionPath, units: KnownUnits) -> Iterator[NylError]:
     for name, selector in path.values.items():
-        pointer, output = f"/values/{name}/select", selector.output
+        pointer = f"/values/{name}/select"
+        output = selector.output
         if selector.unit not in units:
             problem = f"refers to {selector.unit}, which is not an enabled unit of Environment {path.from_environment}."
             yield _error(project, path, f"{pointer}/unit", problem, suggest(selector.unit, units, "unit"))

@@ -296,7 +296,8 @@ class Workspace:
 
         Raises NYL-PATH-REFUSED for a previous path outside the repository.
         """
-        entries, location = self.listing(commit), Location(self.config.file)
+        entries = self.listing(commit)
+        location = Location(self.config.file)
         if _file_in(self.project_folder) not in entries:
             for path in filter(None, (*self.config.project.previous_paths, self.preview_path)):
                 folder = local_path(path, self.project_folder, location)

@@ -40,9 +40,11 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
     foreign = ForeignProducers(invocation.states, invocation.workspace.worktree.declared, {})
     declared = {name: unit for unit in prepared.units.values() for name in unit.rendered.former_names}
     declared.update(prepared.units)
-    documents, warnings = dict[str, DesiredUnit](), list[Diagnostic]()
+    documents = dict[str, DesiredUnit]()
+    warnings = list[Diagnostic]()
     for name, newest in ledger.recorded.items():
-        recorded, unit = for_teardown(newest, ledger.observed_of(name)), declared.get(name)
+        recorded = for_teardown(newest, ledger.observed_of(name))
+        unit = declared.get(name)
         if unit is None or not _can_replace(unit, recorded):
             continue
         try:
@@ -71,7 +73,8 @@ class _Values(Struct, frozen=True):
 
     def _producer(self, address: UnitAddress) -> ProducerReceipt:
         if address.environment is None:
-            observed, provenance = self.ledger.observed_of(address.unit), self.ledger.provenance_of(address.unit)
+            observed = self.ledger.observed_of(address.unit)
+            provenance = self.ledger.provenance_of(address.unit)
             if observed and observed.receipt and provenance:
                 return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact)
         elif isinstance(found := self.foreign(address), ProducerReceipt):
@@ -86,7 +89,9 @@ class _Values(Struct, frozen=True):
 
 def _prepare(invocation: Invocation, ledger: Ledger, commit: str) -> PreparedEnvironment:
     """Render the preview with the commit's version of its template. Raises NylError."""
-    workspace, name, record = invocation.workspace, ledger.snapshot.environment, ledger.snapshot.record.preview
+    workspace = invocation.workspace
+    name = ledger.snapshot.environment
+    record = ledger.snapshot.record.preview
     assert record is not None
     recorded = workspace.worktree.environments[name]
     if template := workspace.project_at(commit).templates.get(record.template):

@@ -52,7 +52,8 @@ def deploy_preview(
 ) -> Report:
     """Create or update the one preview that the request selects. Errors become part of the report."""
     (name,) = request.selection.names
-    states, preview = States(workspace), PreviewReport(name)
+    states = States(workspace)
+    preview = PreviewReport(name)
     try:
         check_name(states, name)
         if existing := states.preview(name):
@@ -76,7 +77,8 @@ def _deploy(
     wanted: str | None,
     existing: StateSnapshot | None,
 ) -> EnvironmentReport:
-    workspace, (name,) = states.workspace, request.selection.names
+    workspace = states.workspace
+    (name,) = request.selection.names
     commit = head_commit(workspace)
     template = _template(workspace.project_at(commit), wanted, existing)
     problems = _problems(workspace, commit, template, name)
@@ -87,7 +89,8 @@ def _deploy(
     if existing is None:
         _create(states, request, record)
 
-    project, environment = workspace.project_at(commit), workspace.worktree.environments[name]
+    project = workspace.project_at(commit)
+    environment = workspace.worktree.environments[name]
     declared = {unit.name for unit in project.selected(environment)}
     units = project.render_adding(environment, Problems()).units
 
@@ -207,7 +210,8 @@ def _was_removed(section: EnvironmentReport) -> bool:
 
 def _template(project: Project, wanted: str | None, existing: StateSnapshot | None) -> EnvironmentTemplate:
     """Select a template. Raises NYL-PREVIEW-INVALID."""
-    templates, recorded = project.templates, existing.record.preview if existing else None
+    templates = project.templates
+    recorded = existing.record.preview if existing else None
     if not templates:
         fix = "merge the branch that has one, or commit one; `nyl schema EnvironmentTemplate` prints its fields"
         raise NylError(Code.PREVIEW_INVALID, "HEAD declares no EnvironmentTemplate.", fix)
@@ -226,7 +230,8 @@ def _template(project: Project, wanted: str | None, existing: StateSnapshot | No
 
 
 def _check_template(snapshot: StateSnapshot, template: str) -> None:
-    name, record = snapshot.environment, snapshot.record.preview
+    name = snapshot.environment
+    record = snapshot.record.preview
     if record and record.template != template:
         raise NylError(
             Code.PREVIEW_INVALID,
@@ -243,7 +248,8 @@ def _problems(workspace: Workspace, commit: str, template: EnvironmentTemplate, 
 
 def _create(states: States, request: ReconcileRequest, record: PreviewRecord) -> None:
     """Create the state, unless the units are invalid. It has an expiry from its first commit, in case of a crash."""
-    workspace, (name,) = states.workspace, request.selection.names
+    workspace = states.workspace
+    (name,) = request.selection.names
     identity = commit_identity(workspace, request.author)
     invocation = open_invocation(workspace, request.selection, request.source, identity)
     with closing(invocation.sources):

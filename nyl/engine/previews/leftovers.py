@@ -17,7 +17,8 @@ from nyl.state.storage.coordination import RefTips
 
 def leftover_warnings(states: States, own: Set[str]) -> Iterator[Diagnostic]:
     """Warn about the previews that `prune` cannot remove. `own` are those of this project."""
-    refs, prefix = states.preview_refs(), f"{StateLocation.usual('*').coordination_prefix}/"
+    refs = states.preview_refs()
+    prefix = f"{StateLocation.usual('*').coordination_prefix}/"
     for name in sorted(
         filter(is_name, {ref.removeprefix(prefix).partition("/")[0] for ref in refs if ref.startswith(prefix)})
     ):
@@ -30,10 +31,8 @@ def leftover_warnings(states: States, own: Set[str]) -> Iterator[Diagnostic]:
 def _orphan_warnings(states: States, name: str) -> Iterator[Diagnostic]:
     """Warn about another project's expired preview if that project is not in the checkout, and so never prunes it."""
     with suppress(NylError):
-        workspace, record = (
-            states.workspace,
-            states.store_at(name, StateLocation.of_preview(name)).read(cached=True).record,
-        )
+        workspace = states.workspace
+        record = states.store_at(name, StateLocation.of_preview(name)).read(cached=True).record
         file = posixpath.join((record.project or {}).get("path", "/"), FILE_NAME).lstrip("/")
         is_expired = record.preview is not None and record.preview.expires_at <= workspace.clock.now()
         if is_expired and not (workspace.root / file).is_file():
@@ -53,6 +52,7 @@ def late_run_warnings(states: States, name: str, refs: Mapping[str, str]) -> Ite
                     f"Run {run} finished after preview {name} was removed, so resources of "
                     f"{enumerated(sorted(ref.desired))} may remain."
                 )
-                up, down = preview_command("up", name), preview_command("down", name)
+                up = preview_command("up", name)
+                down = preview_command("down", name)
                 fix = Sentence("to tear them down, run ", up, " and then ", down)
                 yield Diagnostic(Code.PREVIEW_SKIPPED, message, fix, Severity.WARNING, name)

@@ -138,7 +138,8 @@ class _Removal(TeardownRun):
         return replace(super()._conclude(), repeated=self._continuation)
 
     def _teardowns(self) -> Iterator[Agenda]:
-        ledger, claims = self._ledger, self._lifecycle.claims
+        ledger = self._ledger
+        claims = self._lifecycle.claims
         for name in self._units & ledger.recorded.keys():
             ledger.desired[name] = self._with_request(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
@@ -181,9 +182,12 @@ def _open_states(workspace: Workspace, name: str | None = None) -> States:
 def _remove(
     states: States, request: TeardownRequest, snapshot: StateSnapshot, *, expired_only: bool
 ) -> EnvironmentReport:
-    workspace, name, record = states.workspace, request.environment, snapshot.record.preview
+    workspace = states.workspace
+    name = request.environment
+    record = snapshot.record.preview
     assert record is not None
-    section, preview = EnvironmentReport(name), describe_preview(snapshot)
+    section = EnvironmentReport(name)
+    preview = describe_preview(snapshot)
     try:
         check_name(states, name)
         environment = preview_environment(name, record)
@@ -227,8 +231,10 @@ def _check_empty(store: StateStore, section: EnvironmentReport) -> None:
 
 def _delete_refs(states: States, request: TeardownRequest, expected: str | None) -> None:
     """Raise NYL-PREVIEW-CHANGED if a run has used the preview since its state was at `expected`."""
-    workspace, name = states.workspace, request.environment
-    store, identity = states.store_at(name, StateLocation.of_preview(name)), commit_identity(workspace, request.author)
+    workspace = states.workspace
+    name = request.environment
+    store = states.store_at(name, StateLocation.of_preview(name))
+    identity = commit_identity(workspace, request.author)
     transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease, imports=True)
     if not delete_refs(store.access, transaction.request, request.wait_lease, expected) and store.access.look().state:
         raise changed_error(name, "updated")

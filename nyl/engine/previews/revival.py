@@ -26,7 +26,8 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
 
     The teardown of a renamed Command is withdrawn too, because it must not follow its twin's execution.
     """
-    desired, observed = dict[str, DesiredUnit](), dict[str, ObservedUnit | None]()
+    desired = dict[str, DesiredUnit]()
+    observed = dict[str, ObservedUnit | None]()
     for name, document in snapshot.desired.items():
         if document.lifecycle is not LifecycleState.DELETING or document.deletion is None:
             continue
@@ -52,7 +53,8 @@ def replace_renamed(snapshot: StateSnapshot, declared: Set[str], request: Teardo
     """Request the teardown of the renamed Commands, and make their twins run again afterwards."""
     desired = dict[str, DesiredUnit]()
     for name, twin in renamed_commands(snapshot, declared).items():
-        document, other = snapshot.desired[name], snapshot.desired.get(twin)
+        document = snapshot.desired[name]
+        other = snapshot.desired.get(twin)
         assert document.deletion is not None
         desired[name] = replace(document, deletion=replace(document.deletion, requested=request))
         if other is not None and other.unit.uid is not None:

@@ -76,7 +76,8 @@ def attest(
     A `fail` for a named commit is always recorded, if necessary only in a commit message and without the lease. Raises
     NYL-UNIT-UNKNOWN, NYL-ATTESTATION-UNDECLARED, NYL-ATTESTATION-STALE and the errors of `operate`.
     """
-    environment, identity = operation.environment, commit_identity(workspace, operation.author)
+    environment = operation.environment
+    identity = commit_identity(workspace, operation.author)
     store = state_of(workspace, environment)
     scope = ENVIRONMENT_SCOPE if request.unit is None else named_units(environment, [request.unit])[0]
     attester = find_requester(workspace, identity, request.attester, environment, lookup)
@@ -89,9 +90,11 @@ def attest(
         # A state that is being moved would lose a commit that arrives in the meantime.
         if error.holder.operation == "state-move":
             return operate_on(workspace, store, operation, recorder.change)
-    snapshot, actor = store.read(), Actor(identity, new_id(), workspace.clock.now())
+    snapshot = store.read()
+    actor = Actor(identity, new_id(), workspace.clock.now())
     store.check_project(snapshot)
-    change, landed = recorder.announcement(snapshot, actor), Landed(None, None)
+    change = recorder.announcement(snapshot, actor)
+    landed = Landed(None, None)
     if not change.transition.empty:
         landed = announce(store.access, identity, transition_of(workspace, operation, change, actor), snapshot)
     if operation.wait_lease:
@@ -111,7 +114,8 @@ class _Recorder:
 
     def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Store the result with the deployed receipts, or else announce a `fail` for a named commit."""
-        request, scope = self.request, self.scope
+        request = self.request
+        scope = self.scope
         try:
             if request.unit is None:
                 subject = _environment_subject(snapshot, request.name)
@@ -132,7 +136,8 @@ class _Recorder:
                     unit=scope or None,
                 ) from None
             raise
-        stored, new = snapshot.attestations.get(scope), {request.name: self._attestation(actor)}
+        stored = snapshot.attestations.get(scope)
+        new = {request.name: self._attestation(actor)}
         merged = merge_results(stored, subject, new)
         if merged is None and stored is not None and self._is_overruled(snapshot):
             merged = replace(stored, results={**stored.results, **new})
@@ -140,13 +145,15 @@ class _Recorder:
 
     def announcement(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Record a `fail` in a commit message. `SettledStates.announced_failure` reads it."""
-        request, states = self.request, SettledStates(self.store, snapshot)
+        request = self.request
+        states = SettledStates(self.store, snapshot)
         commit = _tested_commit(self.workspace, states, request.expect_revision or "")
         self._check_declared(snapshot, commit)
         results = (
             result for result in EvidenceLog(states).results(self.scope, request.name) if result.commit == commit
         )
-        newest, result = next(results, None), self._attestation(actor)
+        newest = next(results, None)
+        result = self._attestation(actor)
         fields = {
             "at": result.at.iso(),
             "source": result.source,
@@ -162,7 +169,8 @@ class _Recorder:
         )
 
     def _change(self, transition: DraftTransition, fields: Mapping[str, str]) -> StateChange:
-        request, scope = self.request, self.scope
+        request = self.request
+        scope = self.scope
         described = {**({"unit": scope} if scope else {}), "name": request.name, "result": request.result.value}
         summary = {"attestation": {**described, **fields}, "requested": _requested(self.attester, request.reason)}
         return StateChange(
@@ -183,7 +191,9 @@ class _Recorder:
 
     def _check_declared(self, snapshot: StateSnapshot, commit: str) -> None:
         """Reject a name that neither the deployed version nor the tested commit declares, as it would block nothing."""
-        name, scope, environment = self.request.name, self.scope, snapshot.environment
+        name = self.request.name
+        scope = self.scope
+        environment = snapshot.environment
         desired = snapshot.desired.get(scope)
         declared = environment_names(snapshot.environment_record) if not scope else ()
         declared += declared_names(desired.spec, external=True) if desired else ()
@@ -243,7 +253,8 @@ def _requested(attester: Approver, reason: str) -> dict[str, object]:
 
 
 def _environment_subject(snapshot: StateSnapshot, name: str) -> Subject:
-    environment, declared = snapshot.environment, environment_names(snapshot.environment_record)
+    environment = snapshot.environment
+    declared = environment_names(snapshot.environment_record)
     if name not in declared:
         fix = Sentence(
             "add it to the Environment's `spec.attestations`, commit, and run ", command("reconcile", environment)
@@ -267,7 +278,9 @@ def _environment_subject(snapshot: StateSnapshot, name: str) -> Subject:
 
 
 def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
-    environment, record, desired = snapshot.environment, snapshot.environment_record, snapshot.desired.get(unit)
+    environment = snapshot.environment
+    record = snapshot.environment_record
+    desired = snapshot.desired.get(unit)
     if desired is None and record is not None and unit not in record.ownership:
         raise no_such_unit(environment, unit, {*snapshot.desired, *record.ownership})
     if desired is None or desired.unit.uid is None:

@@ -126,7 +126,8 @@ class Search(Struct, frozen=True, dict=True):
     @cached_property
     def restored(self) -> PromotionRecord | None:
         """The target's own record of the named version, if the request is a rollback or repeats the last one."""
-        request, previous = self.request, self.previous
+        request = self.request
+        previous = self.previous
         if not (request.names_state and previous and self.stages):
             return None
         if previous.rollback and request.names(previous):
@@ -141,7 +142,8 @@ class Search(Struct, frozen=True, dict=True):
         if restored is self.previous or self.stages is None:
             return restored.withdraws
         name = self.path.to_environment
-        target, environment = self.stages.log(name).states.snapshot, self.stages.workspace.worktree.environments[name]
+        target = self.stages.log(name).states.snapshot
+        environment = self.stages.workspace.worktree.environments[name]
         if any(run.record.operation == "reconcile" for run in target.runs.values()):
             return False  # an interrupted run may have applied a part
         stored = target.environment_record
@@ -167,7 +169,8 @@ class Search(Struct, frozen=True, dict=True):
 
     def missing(self, state: SettledState) -> tuple[str, ...]:
         """Return the reasons why a state does not qualify."""
-        commit, source = state.settled.source_commit, self.path.from_environment
+        commit = state.settled.source_commit
+        source = self.path.from_environment
         if not self.request.names_state and self.previous and self.goes_back(commit, None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
         failed = tuple(IgnoredAttestation(*each, "") for each in failures(state))  # `rejections` reports them
@@ -189,7 +192,8 @@ class Search(Struct, frozen=True, dict=True):
 
     def rejections(self, state: SettledState) -> tuple[Rejection, ...]:
         """Return what rejects a state's version, in the target, the source or an earlier stage."""
-        commit, values = state.settled.source_commit, available_values(self.path, state)
+        commit = state.settled.source_commit
+        values = available_values(self.path, state)
         version = Version(commit, None if values is None else serialized_values(values))
         found = self.stages.rejections(self.path, version, state) if self.stages else ()
         # The state's receipts may also have failed under another commit, or before another deployment passed.
@@ -236,7 +240,8 @@ class Search(Struct, frozen=True, dict=True):
         return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
 
     def _candidates(self) -> Iterator[SettledState]:
-        request, record = self.request, self.record
+        request = self.request
+        record = self.record
         if request.state_revision is not None:
             yield from filter(None, [self.states.named(request.state_revision)])
         elif request.revision is not None:
@@ -264,7 +269,9 @@ def decide(search: Search) -> Promotion | None:
 
     Raises NYL-PROMOTE-STALE, NYL-PROMOTE-ROLLBACK and NYL-PROMOTE-NO-EVIDENCE, in that order of precedence.
     """
-    request, record, restored = search.request, search.previous, search.restored
+    request = search.request
+    record = search.previous
+    restored = search.restored
     state = search.states.named(restored.state.desired_commit) if restored else search.find()
     if restored is not None:
         is_same = restored is search.record and (state is None or search.path.values.keys() <= restored.values.keys())
@@ -294,13 +301,17 @@ def decide(search: Search) -> Promotion | None:
         raise _no_evidence(search)
     withdraws = False
     if record and record is not search.record and record.state.desired_commit == state.desired_commit:
-        rollback, withdraws = record.rollback, record.withdraws  # only the path's name changed
+        # Only the path's name changed.
+        rollback = record.rollback
+        withdraws = record.withdraws
     return Promotion(state, sequence, rollback, overridden=search.rejections(state), withdraws=withdraws)
 
 
 def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
     """Return a diagnostic if a record's version was rejected after it was promoted."""
-    path, commit, rejections = search.path, record.source_commit, search.later_rejections(record)
+    path = search.path
+    commit = record.source_commit
+    rejections = search.later_rejections(record)
     if not (rejections and search.stages):
         return ()
     reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
@@ -366,7 +377,9 @@ def _override_fix(search: Search, commit: str) -> str:
 
 
 def _no_evidence(search: Search) -> NylError:
-    request, source, newest = search.request, search.path.from_environment, search.newest
+    request = search.request
+    source = search.path.from_environment
+    newest = search.newest
     code = Code.PROMOTE_NO_EVIDENCE
     fix: str = Sentence("choose a state from ", command("get states", source))
     if newest is not None:
@@ -388,7 +401,8 @@ def _no_evidence(search: Search) -> NylError:
 
 def _refusal(search: Search, state: SettledState, choose: str) -> tuple[Code, str]:
     """Return the code and fix for a state that does not qualify."""
-    source, commit = search.path.from_environment, state.settled.source_commit
+    source = search.path.from_environment
+    commit = state.settled.source_commit
     named = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
     if not search.request.names_state and search.goes_back(commit, None):
         fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", named)

@@ -40,7 +40,9 @@ class EvidenceLog:
         """Every record of every path, and the sequences of those that were replaced before a reconcile used them."""
         snapshot = self.states.snapshot
         records = {record.sequence: record for record in snapshot.promotions.values()}
-        names, replaced, unused = environment_names(snapshot.record), set[str](), set[int]()
+        names = environment_names(snapshot.record)
+        replaced = set[str]()
+        unused = set[int]()
         for revision in self.states.desired if len(records) < max(records, default=0) else ():
             operation = revision.trailers.get(OPERATION) if revision.trailers.get(ENVIRONMENT) in names else None
             if operation == "reconcile":

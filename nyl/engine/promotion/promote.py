@@ -88,7 +88,8 @@ def assume_promotion(workspace: Workspace, choice: PromotionChoice, selection: S
     path = _committed_path(workspace, choice.path)
     _check_selected(workspace, path, selection)
     request = PromoteRequest(path.name, choice.revision, choice.state_revision, reason=REASON, dry_run=True)
-    promoter, warnings = _Promoter(workspace, request, path, States(workspace)), tuple[Diagnostic, ...]()
+    promoter = _Promoter(workspace, request, path, States(workspace))
+    warnings = tuple[Diagnostic, ...]()
     try:
         promoter.run(None)
     except NylError as error:
@@ -108,7 +109,8 @@ def assume_promotion(workspace: Workspace, choice: PromotionChoice, selection: S
 
 
 def _check_selected(workspace: Workspace, path: PromotionPath, selection: Selection) -> None:
-    project, target = workspace.worktree, path.to_environment
+    project = workspace.worktree
+    target = path.to_environment
     if [each.name for each in select_environments(project.environments, project.groups, selection)] != [target]:
         message = f"--promote {path.name} plans only the path's target, {target}."
         raise NylError(Code.USAGE, message, f"select only that environment, with -e {target}")
@@ -144,7 +146,9 @@ class _Promoter:
     """The target's state before the last decision, and the record that it adds."""
 
     def run(self, lookup: ApproverLookup | None) -> Report:
-        workspace, request, choice = self.workspace, self.request, self.request.approval
+        workspace = self.workspace
+        request = self.request
+        choice = self.request.approval
         operation = StateOperation(_OPERATION, self._target.name, request.author, request.wait_lease)
         watch_sources(workspace, [self._target])
         remote = SourceRemote(workspace)
@@ -161,7 +165,8 @@ class _Promoter:
         user = request.author or workspace.repository.identity() or Identity("unknown", "")
         approvers = ApproverSources(user, ci_run(workspace.environ), choice.by, choice.source)
         self.states.batch([self.path.from_environment, self._target.name])
-        now, snapshot = workspace.clock.now(), store.read()
+        now = workspace.clock.now()
+        snapshot = store.read()
         store.check_project(snapshot)
         change = self._change(snapshot, approvers(ApproverQuery(self._target.name, (), {})), now)
         return report_of(operation, snapshot, change, Landed(None, None))
@@ -172,7 +177,8 @@ class _Promoter:
 
     def _search(self, snapshot: StateSnapshot, now: Instant) -> Search:
         """Read the other stages now, so that a decision under the lease sees their newest results."""
-        workspace, request = self.workspace, self.request
+        workspace = self.workspace
+        request = self.request
 
         def read(environment: Environment) -> SettledStates:
             if environment.name == self._target.name:
@@ -186,7 +192,8 @@ class _Promoter:
         if request.revision is not None:
             request = replace(request, revision=_commit_id(workspace, request.revision))
         stages = Stages(workspace, read)
-        source, declared = stages.log(self.path.from_environment).states, workspace.worktree.promotion_paths
+        source = stages.log(self.path.from_environment).states
+        declared = workspace.worktree.promotion_paths
         return Search(self.path, request, source, snapshot.promotions, now, declared, stages)
 
     def _with_late_rejections(self, report: Report) -> Report:
@@ -219,13 +226,15 @@ class _Promoter:
                 raise error
 
     def _change(self, snapshot: StateSnapshot, requester: Approver, now: Instant) -> StateChange:
-        workspace, request = self.workspace, self.request
+        workspace = self.workspace
+        request = self.request
         self.recorded = None
         _check_current(workspace, self.path, self._target)
         search = self._search(snapshot, now)
         if search.requirements.level is EvidenceLevel.ATTESTED and search.restored is None:
             self._check_attestable()
-        promotion, previous = decide(search), _document(search.previous)
+        promotion = decide(search)
+        previous = _document(search.previous)
         if promotion is None:
             return StateChange(
                 details={"outcome": "unchanged", "record": previous, "previous": previous},
@@ -255,7 +264,8 @@ class _Promoter:
 
 def _check_current(workspace: Workspace, path: PromotionPath, target: Environment) -> None:
     """Raise NYL-SOURCE-SUPERSEDED if the default branch has changed or removed the path."""
-    remote, head = SourceRemote(workspace), str(workspace.head)
+    remote = SourceRemote(workspace)
+    head = str(workspace.head)
     ref = remote.default_pattern
     tip = remote.tips(ref).get(ref)
     if tip is None or tip == head:
@@ -352,7 +362,8 @@ def _check_rollback(
 
     Raises NYL-PROMOTION-INVALID if that reconcile could not deploy the rollback's commit.
     """
-    name, after = environment.name, _with_record(snapshot, record)
+    name = environment.name
+    after = _with_record(snapshot, record)
     source = _source(workspace, environment, after.promotions) or Source(record.source_commit)
     try:
         with _open_target(workspace, environment, source) as invocation:
@@ -384,7 +395,8 @@ def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
 
 
 def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> NylError:
-    name, fix = survey.prepared.name, obstacle.fix
+    name = survey.prepared.name
+    fix = obstacle.fix
     if unit.name in survey.snapshot.desired:
         hold = command("hold", name, unit=unit.name, reason=REASON)
         fix = Clauses(fix, Sentence("to roll back only the other units, run ", hold, " first"))
@@ -418,7 +430,8 @@ def _rerun_warnings(name: str, survey: Survey) -> tuple[Diagnostic, ...]:
 
 def _needs_recovery(survey: Survey, name: str) -> bool:
     """Return whether the rollback stops at a failed or uncertain unit until `nyl recover` allows a retry."""
-    resolution, observed = survey.resolutions[name], survey.ledger.observed_of(name)
+    resolution = survey.resolutions[name]
+    observed = survey.ledger.observed_of(name)
     condition = observed.condition if observed else None
     if condition is None or condition.work is not Work.EXECUTION:
         return False
@@ -433,8 +446,10 @@ def _needs_recovery(survey: Survey, name: str) -> bool:
 
 def _rerun_scripts(survey: Survey, stopped: Collection[str]) -> Iterator[str]:
     for name in survey.prepared.order:
-        unit, resolution = survey.prepared.units[name], survey.resolutions[name]
-        recorded, status = survey.ledger.desired_of(name), resolution.status
+        unit = survey.prepared.units[name]
+        resolution = survey.resolutions[name]
+        recorded = survey.ledger.desired_of(name)
+        status = resolution.status
         if not unit.is_script or recorded is None or resolution.kept_commit or resolution.decision.readable:
             continue
         if name in stopped:
@@ -449,7 +464,8 @@ def _rerun_scripts(survey: Survey, stopped: Collection[str]) -> Iterator[str]:
 def _value_errors(
     prepared: PreparedEnvironment, unit: CheckedUnit, promotions: Promotions, record: PromotionRecord
 ) -> Iterator[NylError]:
-    values, types = promotions.values(unit), _required_types(prepared, unit)
+    values = promotions.values(unit)
+    types = _required_types(prepared, unit)
     for reference in unit.promotions:
         if promotions.records.get(reference.path) is not record:
             continue

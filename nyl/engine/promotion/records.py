@@ -34,7 +34,10 @@ def promotion_record(
     search: Search, promotion: Promotion, requester: Approver, units: Mapping[str, RenderedUnit]
 ) -> PromotionRecord:
     """Return the record to store. `units` are the source's units at HEAD. Raises NYL-PROMOTION-INVALID."""
-    path, request, state, restored = search.path, search.request, promotion.state, promotion.restored
+    path = search.path
+    request = search.request
+    state = promotion.state
+    restored = promotion.restored
     if restored is not None:
         # Only the values that the path has gained since then come from the source.
         added = {name: selector for name, selector in path.values.items() if name not in restored.values}
@@ -77,7 +80,9 @@ def promotion_record(
 
 def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
     """Yield a warning for each override, and for a state that is drifted or that the source has undone."""
-    path, request, source = search.path, search.request, search.path.from_environment
+    path = search.path
+    request = search.request
+    source = search.path.from_environment
     state = None if promotion.restored else promotion.state
 
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
@@ -121,14 +126,16 @@ def rejected_promotions(
             return SettledStates(states.store(environment), snapshot)
         return read_states(states, environment)
 
-    stages, paths = Stages(workspace, read), workspace.worktree.promotion_paths
+    stages = Stages(workspace, read)
+    paths = workspace.worktree.promotion_paths
     for record in records:
         path = paths.get(record.path)
         if path is None or path.to_environment != snapshot.environment:
             continue
         try:
             source = stages.log(declared_environment(workspace, path.from_environment).name).states
-            request, now = PromoteRequest(path.name), workspace.clock.now()
+            request = PromoteRequest(path.name)
+            now = workspace.clock.now()
             search = Search(path, request, source, snapshot.promotions, now, paths, stages)
             yield from rejection_notice(search, record, severity)
         except NylError as error:

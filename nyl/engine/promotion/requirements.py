@@ -86,7 +86,8 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
     """Return how to record a pass for each attestation in `rejections`, or else for each one that has no pass."""
     failed = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
     passed = {(each.scope, each.name) for each in recorded_evidence(state) if each.result is AttestationResult.PASS}
-    result, commands = f"--result pass --expect-revision {state.settled.source_commit[:12]}", []
+    result = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
+    commands = []
     advice: list[str] = []
     for scope, name in sorted((scope, name) for scope, names in state.declared.items() for name in names):
         if (scope_label(scope), name) in passed - failed or (failed and (scope_label(scope), name) not in failed):
@@ -107,7 +108,8 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
 def _missing_soak_time(
     state: SettledState, start: Instant, required: timedelta, now: Instant, drifts: Sequence[Drift]
 ) -> Iterator[str]:
-    until, subject = state.soaked_until(now), f"soak time of {format_duration(required)}"
+    until = state.soaked_until(now)
+    subject = f"soak time of {format_duration(required)}"
     periods = list(soak_periods(start, drifts))
     if any(begin + required <= min(end or until, until) for begin, end in periods):
         return

@@ -49,7 +49,8 @@ class Stages:
     def contains(self, tip: str, commit: str) -> bool | None:
         """Return whether `tip` is or descends from `commit`, deepening a shallow clone; None if that is unknown."""
         if (tip, commit) not in self._ancestry:
-            repository, remote = self.workspace.repository, SourceRemote(self.workspace).refs
+            repository = self.workspace.repository
+            remote = SourceRemote(self.workspace).refs
             self._ancestry[tip, commit] = tip == commit or precedes(repository, remote, commit, tip, ())
         return self._ancestry[tip, commit]
 
@@ -81,7 +82,8 @@ class Stages:
 
     def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
         """Return whether an environment has gone back from a state, or reverted one of its changes since `earlier`."""
-        snapshot, commit = self.log(environment).states.snapshot, state.settled.source_commit
+        snapshot = self.log(environment).states.snapshot
+        commit = state.settled.source_commit
         record = snapshot.environment_record
         if record is None:
             return False
@@ -109,7 +111,8 @@ class Stages:
         return self._reverts_lines({*bases[:1], *bases[-1:]}, commit, record.source_commit, files)
 
     def _reverts_lines(self, bases: set[str], commit: str, newer: str, files: Sequence[str]) -> bool:
-        repository, remote = self.workspace.repository, SourceRemote(self.workspace).refs
+        repository = self.workspace.repository
+        remote = SourceRemote(self.workspace).refs
         if not (files and bases and all(fetch_commit(repository, remote, each) for each in (commit, newer))):
             return False
         later = changed_lines(repository, commit, newer, files)

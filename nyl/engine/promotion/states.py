@@ -104,11 +104,13 @@ class SettledStates:
             return None
         if revision.commit not in self._announced:
             summary = parse_transition(self.reader.access.message(revision.commit)).summary
-            entry, failure = summary.get("attestation", {}), None
+            entry = summary.get("attestation", {})
+            failure = None
             # Other environments, and other projects with the same environment name, may share the ref.
             is_own = trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
             if is_own and "at" in entry and entry.get("directory", "") == revision.paths.path:
-                source, reason = entry.get("source", ""), summary.get("requested", {}).get("reason", "")
+                source = entry.get("source", "")
+                reason = summary.get("requested", {}).get("reason", "")
                 result = Attestation(
                     AttestationResult.FAIL, Instant.parse(entry["at"]), source, reason, entry.get("url", "")
                 )
@@ -163,7 +165,8 @@ def declared_attestations(snapshot: StateSnapshot) -> dict[str, tuple[str, ...]]
 
 def unsettled_reason(states: SettledStates) -> str:
     """Return a sentence that lists the units that are not current."""
-    snapshot, record = states.snapshot, states.snapshot.environment_record
+    snapshot = states.snapshot
+    record = states.snapshot.environment_record
     if record is None:
         return f"Environment {snapshot.environment} has never been reconciled."
     waiting = _waiting_units(states)
@@ -230,7 +233,8 @@ class SettledState:
     def drifts(self) -> tuple[Drift, ...]:
         """The periods in which `nyl verify` had recorded drift of these receipts, oldest first."""
         # Earlier commits with the same receipts count towards the soak time, and so does their drift.
-        first, since = self._observed, self.settled.since.epoch_seconds
+        first = self._observed
+        since = self.settled.since.epoch_seconds
         while first.at.epoch_seconds > since and (parent := self._states.observed.parent(first)):
             first = parent
         drifts: list[Drift] = []
@@ -238,7 +242,8 @@ class SettledState:
             if revision.position < self._lifetime[-1].position:
                 break
             if revision.trailers.get(OPERATION) == "verify":
-                found, is_open = self._drifted_since(revision), bool(drifts) and drifts[-1].cleared is None
+                found = self._drifted_since(revision)
+                is_open = bool(drifts) and drifts[-1].cleared is None
                 if found and not is_open:
                     drifts.append(Drift(found, None))
                 elif is_open and not found:
@@ -247,7 +252,8 @@ class SettledState:
 
     def soaked_until(self, now: Instant) -> Instant:
         """Return the state's end or `now`, or the start of a live or unimported run if that is earlier."""
-        lease, runs = self._states.snapshot.lease, self._states.snapshot.runs
+        lease = self._states.snapshot.lease
+        runs = self._states.snapshot.runs
         inactive = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
         inactive |= {run for run in dead_runs(lease, runs, now) if not needs_import(runs[run])}
         return min([self.ended_at or now, *(runs[run].record.started_at for run in runs.keys() - inactive)])
@@ -264,7 +270,8 @@ class SettledState:
 
     def artifact(self, unit: str, name: str) -> Data | None:
         """Return an artifact of a unit's receipt, if it has one with that name."""
-        observed, documents = self.observed(unit), self._states.reader.access.documents
+        observed = self.observed(unit)
+        documents = self._states.reader.access.documents
         digest = observed.receipt.artifacts.get(name) if observed and observed.receipt else None
         return documents.artifact(self.observed_commit, unit, name, digest, self._observed.paths) if digest else None
 
@@ -281,7 +288,8 @@ class SettledState:
         """The units' last attestation documents before the state's end."""
         reader = self._states.reader
         by_role = reader.files(self._lifetime[-1], self.record.ownership)
-        files, observed_files = by_role[FileRole.ATTESTATIONS], by_role[FileRole.OBSERVED]
+        files = by_role[FileRole.ATTESTATIONS]
+        observed_files = by_role[FileRole.OBSERVED]
         observed = reader.read_many(codec.OBSERVED_UNIT, {unit: observed_files[unit] for unit in files})
         stored = reader.read_many(codec.ATTESTATIONS, files)
         return {unit: each for unit, each in stored.items() if document_for(each, receipt_subject(observed[unit]))}
@@ -297,7 +305,8 @@ class SettledState:
     def attestations(self) -> Mapping[str, tuple[AttestationReport, ...]]:
         """The status of every declared or recorded name, by scope like `declared`."""
         announced = filter(None, map(self._states.announced_failure, self._states.observed.since(self._observed)))
-        reports, failures = {}, [failure for failure in announced if failure.commit == self.settled.source_commit]
+        reports = {}
+        failures = [failure for failure in announced if failure.commit == self.settled.source_commit]
         for scope in sorted({*self.declared, *self.results}):
             results = dict(self.results.get(scope, {}))
             for failure in (failure for failure in failures if failure.scope == scope):
@@ -308,7 +317,8 @@ class SettledState:
         return reports
 
     def _drifted_since(self, revision: Revision) -> Instant | None:
-        read, kind = self._states.reader.read, ObservationType.DRIFT.value
+        read = self._states.reader.read
+        kind = ObservationType.DRIFT.value
         found = (
             read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), DRIFTED.encode())
             for unit in self.record.ownership
@@ -369,7 +379,8 @@ def _waiting_units(states: SettledStates) -> dict[str, str]:
 
 
 def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
-    desired, observed = snapshot.desired.get(unit), snapshot.observed.get(unit)
+    desired = snapshot.desired.get(unit)
+    observed = snapshot.observed.get(unit)
     if observed and observed.condition:
         return observed.condition.state.value
     if desired and desired.hold:

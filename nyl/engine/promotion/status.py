@@ -31,7 +31,8 @@ def with_promotions(
 
 def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
     """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
-    workspace, status = states.workspace, PromotionStatus(path.name, path.from_environment)
+    workspace = states.workspace
+    status = PromotionStatus(path.name, path.from_environment)
     try:
         environment = declared_environment(workspace, path.to_environment)
         store, target = states.read(environment)
@@ -46,9 +47,11 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
             if stored and record.sequence <= (stored.applied_promotion_sequence or 0):
                 hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."
                 status = replace(status, warnings=(hotfix,))
-        stages, declared = Stages(workspace, partial(read_states, states)), workspace.worktree.promotion_paths
+        stages = Stages(workspace, partial(read_states, states))
+        declared = workspace.worktree.promotion_paths
         source = stages.log(declared_environment(workspace, path.from_environment).name).states
-        request, now = PromoteRequest(path.name), workspace.clock.now()
+        request = PromoteRequest(path.name)
+        now = workspace.clock.now()
         search = Search(path, request, source, target.promotions, now, declared, stages)
         for notice in rejection_notice(search, record, Severity.WARNING) if record and status.command else ():
             advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."

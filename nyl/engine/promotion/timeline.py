@@ -65,7 +65,8 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
     location: Data = stored_location(access.refs.location)
     entries = walk(access, tip, summaries=False)
     for position in count():
-        entry, paths = next(entries, None), StatePaths(location.get("path", ""))
+        entry = next(entries, None)
+        paths = StatePaths(location.get("path", ""))
         blob = access.documents.find(entry.commit, paths.state) if entry else None
         if entry is None or blob is None:
             return
@@ -76,7 +77,8 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
             is_joined = _is_single_ref(location) and not _is_single_ref(origin)
             parents = stored_parents(access.repository, [entry.commit])[entry.commit]
             previous = parents[-2 if is_joined and side is FileRole.DESIRED else -1]
-            location, entries = origin, walk(access, previous, summaries=False)
+            location = origin
+            entries = walk(access, previous, summaries=False)
 
 
 def _is_single_ref(location: Data) -> bool:

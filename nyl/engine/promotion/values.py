@@ -24,7 +24,8 @@ def select_values(
 
     `units` are the source's units at HEAD, which may mark an output as sensitive that an older state recorded.
     """
-    values, problems = {}, Problems()
+    values = {}
+    problems = Problems()
     for name, selector in sorted(path.values.items()):
         try:
             outputs = units[selector.unit].outputs if selector.unit in units else {}
@@ -54,7 +55,8 @@ def available_values(path: PromotionPath, state: SettledState) -> dict[str, Prom
 
 
 def _select(selector: ValueSelector, state: SettledState) -> PromotedValue:
-    desired, observed = state.desired(selector.unit), state.observed(selector.unit)
+    desired = state.desired(selector.unit)
+    observed = state.observed(selector.unit)
     if desired is None or observed is None or observed.receipt is None or observed.unit.uid is None:
         raise _SelectorError(f"it has no unit {selector.unit}")
     label, document = _document(selector, state, desired, observed.receipt)

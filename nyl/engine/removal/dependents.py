@@ -128,7 +128,8 @@ class ForeignDependents(Struct, dict=True):
 
     def _declared_readers(self, unit: str) -> Iterator[Dependent]:
         """Yield the declared Terragrunt units of other environments that name the unit's directory."""
-        workspace, own = self.states.workspace, self._names.get(self.environment)
+        workspace = self.states.workspace
+        own = self._names.get(self.environment)
         document = own.state.desired.get(unit) if own else None
         commit = workspace.updated_merge or workspace.head
         if document is None or commit is None or _directory_of(document) is None:
@@ -219,7 +220,9 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
     `consumers` is the inverse of `needs`. Changed dependencies can leave cycles in the records; units in a cycle do not
     wait for each other.
     """
-    found, seen, pending = set[str](), {unit}, [unit]
+    found = set[str]()
+    seen = {unit}
+    pending = [unit]
     while pending:
         users = consumers.get(pending.pop(), frozenset[str]()) - seen
         seen |= users
@@ -231,7 +234,8 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
 def teardown_order(needs: Needs) -> tuple[str, ...]:
     """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
     consumers = dependents_of(needs)
-    remaining, order = set(needs), list[str]()
+    remaining = set(needs)
+    order = list[str]()
     candidates = set(needs)
     while remaining:
         free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]

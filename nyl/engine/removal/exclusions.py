@@ -38,7 +38,8 @@ def current_directories(
 def _directory_at(
     workspace: Workspace, environment: Environment, commit: str, document: DesiredUnit
 ) -> CurrentDirectory | None:
-    name, project = document.unit.name, workspace.partial_project_at(commit)
+    name = document.unit.name
+    project = workspace.partial_project_at(commit)
     rendering = project.render_adding(project.environments.get(environment.name, environment), Problems())
     declared = rendering.units.get(name)
     spec = declared.spec if declared and is_terragrunt(declared) else document.resolved_spec

@@ -110,7 +110,8 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         move = with_successor(move, similar.address if similar and similar.shares_resources else None)
         if move.change is LifecycleChange.KEPT or not (deletes or move.change in RETURNS):
             continue
-        moves[name], before[name] = move, document
+        moves[name] = move
+        before[name] = document
         if move.document is None:
             ledger.drop(name)
         else:
@@ -181,7 +182,8 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
     """Return the desired documents after importing dead runs, but before applying `settlement`."""
-    takeover, found = ledger.takeover, dict(ledger.snapshot.desired)
+    takeover = ledger.takeover
+    found = dict(ledger.snapshot.desired)
     # A spared unit that leaves now is stored as a tombstone.
     for name in takeover.touched.union(settlement.having(LifecycleChange.LEFT)):
         document = settlement.before.get(name) or ledger.desired_of(name)
@@ -238,7 +240,8 @@ def leaving_warning(
 
 def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
     """Build a teardown's checkpoint. An unfinished teardown keeps its receipt and progress."""
-    document, outcome = ended.started.document, ended.outcome
+    document = ended.started.document
+    outcome = ended.outcome
     receipt = recorded.receipt if recorded else None
     before = recorded.teardown if recorded else None
     match outcome:
@@ -314,7 +317,8 @@ def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) ->
 
 def _with_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
     """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
-    name, uid = document.unit.name, document.unit.uid
+    name = document.unit.name
+    uid = document.unit.uid
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)

@@ -88,7 +88,8 @@ class RemovalEvidence:
 
     def policy(self, document: DesiredUnit) -> DeletionPolicy:
         """Return a recorded unit's deletion policy. Raises the errors of `deletion_policies`."""
-        unit, recorded = document.unit, policy_of(document.resolved_spec)
+        unit = document.unit
+        recorded = policy_of(document.resolved_spec)
         lineage = self._history.lineage(unit, self._commit)
         if lineage is None and self._kinds.tears_down(document):
             raise self._unknown_policy_error(unit.name, None)
@@ -127,7 +128,8 @@ class RemovalEvidence:
 
     def _unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
-        unit, project = document.unit, self._now.project
+        unit = document.unit
+        project = self._now.project
         current = lineage.newest.get(self._commit)
         if current is not None and current.selected:
             yield from (skipped for skipped in project.unreadable() if _GROUP in skipped.kinds)
@@ -150,16 +152,20 @@ class RemovalEvidence:
         return self._history.selected(document.unit, commit) if self._history.has_commit(commit) else None
 
     def _unit_files(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
-        unit, newest, removals = document.unit, lineage.newest, lineage.removals
+        unit = document.unit
+        newest = lineage.newest
+        removals = lineage.removals
         if not newest:
             # The commit's history lacks the unit, as after a rollback or a force push.
-            recorded, declaration = document.source_commit, self._recorded(document)
+            recorded = document.source_commit
+            declaration = self._recorded(document)
             if declaration is None:
                 yield from self._now.encoded_since(None, unit.kind, unit.name)
                 yield from (link for link in self._now.links if self._link_declares(link, unit) is not False)
                 return
             is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
-            newest, removals = {recorded: declaration}, () if is_rollback else ((recorded, self._commit),)
+            newest = {recorded: declaration}
+            removals = () if is_rollback else ((recorded, self._commit),)
         for commit, declaration in newest.items():
             if found := self._now.unreadable(declaration.file, self._at(commit)):
                 yield found
@@ -170,7 +176,8 @@ class RemovalEvidence:
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
         """Yield the unreadable files and links that the declaration may have moved into between two commits."""
-        now, deployed = self._now, self._deployed
+        now = self._now
+        deployed = self._deployed
         if any(after.encoded_since(before, unit.kind, last.name)):
             # Later commits may have renamed, decoded or deleted those files.
             yield from now.encoded_since(before, unit.kind, last.name)
@@ -180,7 +187,8 @@ class RemovalEvidence:
             yield from (copy for copy in copies if copy.location.file in namesakes)
         is_directory_gone = not any(now.listing.under(posixpath.dirname(last.file)))
         for link in now.links:
-            path, declares = link.location.file, self._link_declares(link, unit)
+            path = link.location.file
+            declares = self._link_declares(link, unit)
             if declares is None:
                 is_possible = path not in before.listing and (path.endswith(SUFFIXES) or is_directory_gone)
             else:
@@ -191,7 +199,8 @@ class RemovalEvidence:
 
     def _group_files(self, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield the files that may still declare a group which applied to the environment in `before`."""
-        now, labels = self._now, before.project.environments.get(self._environment.name, self._environment).labels
+        now = self._now
+        labels = before.project.environments.get(self._environment.name, self._environment).labels
         for name, group in before.project.groups.items():
             if name in now.project.groups or not group.match_labels.items() <= labels.items():
                 continue
@@ -210,9 +219,12 @@ class RemovalEvidence:
         return found.may_declare(unit.api_version, unit.kind, unit.name) and found.may_belong_to(self._environment)
 
     def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
-        code, relation, fix = Code.KIND_UNKNOWN, "may depend on this document", found.fix
+        code = Code.KIND_UNKNOWN
+        relation = "may depend on this document"
+        fix = found.fix
         if found.is_opaque:
-            code, relation = Code.DECLARATION_UNREADABLE, "may be declared or selected here"
+            code = Code.DECLARATION_UNREADABLE
+            relation = "may be declared or selected here"
             fix += f"; to remove the unit instead, {_DISABLE}"
         elif unit in found.names:
             relation = "is declared"
@@ -251,7 +263,8 @@ def check_decommission(
     documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
     if not documents:
         return
-    remote, deployed = SourceRemote(workspace), record.source_commit if record else None
+    remote = SourceRemote(workspace)
+    deployed = record.source_commit if record else None
     commit, is_allowed = _selected_commit(workspace, environment, ledger, override)
     commits = [commit] if commit and remote.has_commit(commit) else []
     if commits and is_allowed and not override:
@@ -279,7 +292,8 @@ def current_commits(workspace: Workspace, environment: Environment, ledger: Ledg
     If no reconcile may run from the checkout, the last reconciled commit also counts. So does the checkout of a
     promoted environment, because a freeze need not have been promoted.
     """
-    remote, record = SourceRemote(workspace), ledger.snapshot.environment_record
+    remote = SourceRemote(workspace)
+    record = ledger.snapshot.environment_record
     commit, is_allowed = _selected_commit(workspace, environment, ledger, None)
     commits = [commit] if commit and remote.has_commit(commit) else []
     if environment.source.promotion_path and workspace.head and workspace.head not in commits:
@@ -307,7 +321,8 @@ def deletion_policies(
         return {}
 
     evidence = RemovalEvidence(workspace, environment, commit, deployed)
-    policies, problems = {}, Problems()
+    policies = {}
+    problems = Problems()
     for document in undecided:
         try:
             policies[document.unit.name] = evidence.policy(document)

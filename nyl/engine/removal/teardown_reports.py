@@ -183,7 +183,9 @@ class Deletions(Struct, frozen=True, dict=True):
         )
 
     def _result(self, name: str, unstarted: str) -> UnitReport:
-        ended, decision, document = self.outcome.ended.get(name), self._decision(name), self._document(name)
+        ended = self.outcome.ended.get(name)
+        decision = self._decision(name)
+        document = self._document(name)
         if ended is not None:
             recovers = decision.status is not TeardownStatus.UNCERTAIN
             report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
@@ -214,15 +216,18 @@ class Deletions(Struct, frozen=True, dict=True):
         return Exit.UNCERTAIN if waits and is_uncertain(self.observed_of(name)) else None
 
     def _imported(self, name: str) -> UnitReport:
-        observed, document = self.observed_of(name), self.ledger.desired_of(name)
-        otherwise, imported = _pending(document) if document else Result.REMOVED, name in self.ledger.takeover.imported
+        observed = self.observed_of(name)
+        document = self.ledger.desired_of(name)
+        otherwise = _pending(document) if document else Result.REMOVED
+        imported = name in self.ledger.takeover.imported
         report = imported_report(name, self.kind_of(name), observed, otherwise, imported=imported)
         if document is None and report.verdict is not Result.IMPORTED:
             report = replace(report, verdict=Result.REMOVED)  # the condition is from before the removal
         return replace(report, run=self.run_of(name))
 
     def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
-        decision, document = self._decision(name), self._document(name)
+        decision = self._decision(name)
+        document = self._document(name)
         if name in self.settlement.moves and name not in running:
             return self._newly_leaving(name, leaving)
         started = is_in_progress(document)
@@ -251,7 +256,8 @@ class Deletions(Struct, frozen=True, dict=True):
         verdict = UnitState.PENDING_TEARDOWN
         detail: str = Clauses(why, effect)
         if condition is not None and is_uncertain(observed):
-            verdict, detail = UnitState.UNCERTAIN, condition.reason
+            verdict = UnitState.UNCERTAIN
+            detail = condition.reason
         return replace(self.recorded_report(name, verdict, detail), receipt=_receipt(observed))
 
     def recorded_report(self, name: str, verdict: Result | Action | UnitState, detail: str = "") -> UnitReport:
@@ -260,12 +266,14 @@ class Deletions(Struct, frozen=True, dict=True):
         kind = document.unit.kind if document else self.kind_of(name)
         tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN
         command = _teardown_command(document) if document and tears_down and name not in self.record.unused else ""
-        run, stop = self.run_of(name), self._stop(name, verdict)
+        run = self.run_of(name)
+        stop = self._stop(name, verdict)
         report = UnitReport(name, kind, verdict, detail=detail, run=run, teardown_command=command, stop=stop)
         return replace(report, teardown_commit=document.source_commit) if document and command else report
 
     def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
-        decision, observed = self.record.decisions.get(name), self.observed_of(name)
+        decision = self.record.decisions.get(name)
+        observed = self.observed_of(name)
         if verdict is UnitState.RUNNING:
             return None
         hold = Stop(Cause.HELD, hold_reason=self.ledger.hold_reason(name))
@@ -287,7 +295,8 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _held_document(self, name: str) -> DesiredUnit | None:
         """Return a held unit's document, with a pending deletion if its declaration was removed."""
-        document, kind = self.ledger.desired_of(name), self.settlement.owned.get(name)
+        document = self.ledger.desired_of(name)
+        kind = self.settlement.owned.get(name)
         if document is None or kind == (document.unit.api_version, document.unit.kind):
             return document
         return with_pending(document, HeldDeclaration(self.source_commit, kind, None))
@@ -344,7 +353,8 @@ def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
         held = document.lifecycle is LifecycleState.HELD
         action, reason = (Action.HELD, "") if held else (Action.NONE, "retained")
         if name in deletions.spared:
-            action, reason = Action.RETAIN, "the source commit lacks it"
+            action = Action.RETAIN
+            reason = "the source commit lacks it"
         reports[name] = replace(deletions.recorded_report(name, action), reason=reason)
     return reports
 
@@ -366,7 +376,9 @@ def _pending(document: DesiredUnit) -> Result:
 
 def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
     record = deletions.record
-    decision, document, effect = record.decisions[name], record.documents[name], record.effects[name]
+    decision = record.decisions[name]
+    document = record.documents[name]
+    effect = record.effects[name]
     verdict = _BLOCKED_ACTIONS.get(decision.status, _ACTIONS[effect])
     detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
     if verdict is Action.BLOCKED:

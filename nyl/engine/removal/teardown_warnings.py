@@ -96,7 +96,8 @@ def with_rename_fixes(
     ledger: Ledger, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
 ) -> tuple[Diagnostic, ...]:
     """Give the consequences of a probable rename the fix of its NYL-UNIT-MOVED, so that no other fix competes."""
-    found, fixes = list(diagnostics), list[str]()
+    found = list(diagnostics)
+    fixes = list[str]()
     for entry in leaving:
         for moved in rename_warnings(ledger, [entry]):
             if _is_superseded(ledger, found, entry.unit):
@@ -199,7 +200,8 @@ def _incomplete(environment: str, unit: str, leftovers: str) -> Diagnostic:
 
 
 def _waiting_units(environment: str, deletions: Deletions, request: CommandLine | None) -> Iterator[Diagnostic]:
-    record, ended = deletions.record, deletions.outcome.ended
+    record = deletions.record
+    ended = deletions.outcome.ended
     for name, decision in record.decisions.items():
         document = record.documents[name]
         if name in record.errors:
@@ -224,7 +226,8 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
 def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
     state = "must be deleted before the new kind can start"
     if document.lifecycle is LifecycleState.HELD:
-        state, fix = "is held", Sentence("lift its hold with ", command("resume", environment, unit=unit))
+        state = "is held"
+        fix = Sentence("lift its hold with ", command("resume", environment, unit=unit))
     elif is_in_progress(document):
         fix = Sentence("finish its teardown; run ", command("status", environment), " for details")
     else:
@@ -243,7 +246,8 @@ def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: T
 
 
 def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: CommandLine | None) -> Diagnostic:
-    environment, unit = deletions.ledger.snapshot.environment, document.unit.name
+    environment = deletions.ledger.snapshot.environment
+    unit = document.unit.name
     decision = deletions.record.decisions[unit]
     match stop.cause:
         case Cause.NEWER_COMMIT:
@@ -272,7 +276,8 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
 
 
 def _unpermitted(document: DesiredUnit, stop: Stop, run: CommandLine, *, is_rolled_back: bool) -> tuple[str, str]:
-    environment, unit = document.unit.environment, document.unit.name
+    environment = document.unit.environment
+    unit = document.unit.name
     tear_down = Sentence(teardown_step(environment, unit, stop, request=run), " to tear ", _IT, " down")
     if _changed_kind(document):  # the new kind often manages the same resources, so the teardown comes last
         why = Phrase("changed its kind")
@@ -322,7 +327,8 @@ def _unrequested(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tup
 
 def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None, *, is_preview: bool) -> Iterator[Diagnostic]:
     """Warn if a script's teardown may delete more, or less, than the script created."""
-    environment, unit = document.unit.environment, document.unit.name
+    environment = document.unit.environment
+    unit = document.unit.name
     # A preview is always torn down, so its claims have already settled which resources are its own.
     is_settled = is_preview and "claims" in document.spec
     if is_unproven(document, observed) and is_permitted(document) and not is_settled:
@@ -351,7 +357,8 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None, *, is
 
 def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent], request: CommandLine | None) -> str:
     """Return the fix for a teardown that remaining units stop."""
-    environment, decisions = deletions.ledger.snapshot.environment, deletions.record.decisions
+    environment = deletions.ledger.snapshot.environment
+    decisions = deletions.record.decisions
     fix = dependents_fix(environment, unit, users)
     anyway = _despite_dependents(deletions.record.documents[unit], decisions[unit], request)
     if unit in deletions.record.overridable or any(user.directory is not None for user in users):
@@ -424,7 +431,8 @@ def _waiting(environment: str, unit: str, decision: TeardownDecision, request: C
 
 
 def _unready(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> tuple[str, str]:
-    environment, unit = document.unit.environment, document.unit.name
+    environment = document.unit.environment
+    unit = document.unit.name
     run = request or command("reconcile", environment)
     return (
         f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: "
@@ -477,7 +485,8 @@ def _denied(environment: str, unit: str, document: DesiredUnit | None, error: st
 
 
 def _still_declared(environment: str, document: DesiredUnit) -> Diagnostic:
-    unit, cause = document.unit.name, "has started" if is_in_progress(document) else "was requested"
+    unit = document.unit.name
+    cause = "has started" if is_in_progress(document) else "was requested"
     return Diagnostic(
         Code.TEARDOWN_CONTINUES,
         f"unit {unit} of {environment} is declared, but its teardown {cause} and continues without --allow-teardown",

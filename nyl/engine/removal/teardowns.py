@@ -236,7 +236,8 @@ class Teardowns(Struct):
 
     def decide(self) -> Mapping[str, TeardownDecision]:
         """Decide on every leaving unit, consumers first."""
-        outside, waiting = self._outside(), dict[str, frozenset[str]]()
+        outside = self._outside()
+        waiting = dict[str, frozenset[str]]()
         if not outside:
             return self.record.decisions
         self.ledger.settle_rest()  # a dead run may have started a unit that is blocked now
@@ -262,7 +263,8 @@ class Teardowns(Struct):
         assert isinstance(recorded, RecordedUnit)
         observed = self._observed(name)
         receipt = self.ledger.facts_of(name)
-        decided, run = self.record.decisions[name], self.work.run
+        decided = self.record.decisions[name]
+        run = self.work.run
         assert run is not None
         document = self.record.documents[name]
         order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
@@ -284,8 +286,10 @@ class Teardowns(Struct):
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return a teardown's checkpoint, and drop the documents of a removed unit."""
         name = ended.unit
-        before, observed = self.ledger.results.get(name), self._observed(name)
-        document, outcome = self.record.documents[name], ended.outcome
+        before = self.ledger.results.get(name)
+        observed = self._observed(name)
+        document = self.record.documents[name]
+        outcome = ended.outcome
         if isinstance(outcome, Failed) and not (outcome.started or is_in_progress(document)):
             self.ledger.desired[name] = document
             checkpoint = unstarted_checkpoint(document, observed)
@@ -305,7 +309,8 @@ class Teardowns(Struct):
 
     def _decide_unit(self, name: str, waiting: dict[str, frozenset[str]]) -> bool:
         """Decide on a leaving unit, and return whether that completes its deletion."""
-        document, consumers = self.ledger.desired_of(name), self._graph.wait(name)
+        document = self.ledger.desired_of(name)
+        consumers = self._graph.wait(name)
         assert document is not None
         if self.only is not None and name not in self.only:
             self._note_wait(name, consumers, waiting)
@@ -335,7 +340,8 @@ class Teardowns(Struct):
 
     def _with_status(self, status: TeardownStatus) -> list[str]:
         """Return the remaining units that have a status, consumers first."""
-        decisions, dropped = self.record.decisions, self.ledger.dropped
+        decisions = self.record.decisions
+        dropped = self.ledger.dropped
         return [name for name, decision in decisions.items() if decision.status is status and name not in dropped]
 
     def _outside(self) -> set[str]:
@@ -348,7 +354,8 @@ class Teardowns(Struct):
         """Return the effect of a deletion. The teardown of a unit that never ran would destroy another's resources."""
         if self._never_ran(name, document):
             return LeavingEffect.RELEASE
-        effect, preview = self.work.kinds.leaving_effect(document), self.work.preview
+        effect = self.work.kinds.leaving_effect(document)
+        preview = self.work.preview
         if effect is LeavingEffect.TEARDOWN and preview and preview.is_shared(document, self._observed(name)):
             return LeavingEffect.RELEASE
         return effect
@@ -357,7 +364,8 @@ class Teardowns(Struct):
         return not (is_in_progress(document) or may_exist(document, self._observed(name)))
 
     def _protected_producers(self, needs: Needs, order: Sequence[str], outside: Set[str]) -> dict[str, tuple[str, ...]]:
-        recorded, stored = self.ledger.recorded, self.ledger.snapshot.desired
+        recorded = self.ledger.recorded
+        stored = self.ledger.snapshot.desired
         torn_down = {name for name in outside if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
         keeping = {name for name in outside if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
         foreign = {}
@@ -368,7 +376,8 @@ class Teardowns(Struct):
     def _facts(
         self, name: str, document: DesiredUnit, consumers: frozenset[str], waiting: Mapping[str, frozenset[str]]
     ) -> TeardownFacts | NylError:
-        effect, kinds = self._effect(name, document), self.work.kinds
+        effect = self._effect(name, document)
+        kinds = self.work.kinds
         facts = TeardownFacts(
             document,
             self._observed(name),
@@ -387,7 +396,8 @@ class Teardowns(Struct):
         if facts.held or effect is not LeavingEffect.TEARDOWN:
             return facts
         try:
-            recovery, teardown_recovery = kinds.recovery(document), kinds.teardown_recovery(document)
+            recovery = kinds.recovery(document)
+            teardown_recovery = kinds.teardown_recovery(document)
         except NylError as error:
             return error
         return replace(
@@ -479,7 +489,8 @@ class Teardowns(Struct):
 
     def _check_dependents(self, name: str) -> bool:
         """Return whether the unit has no remaining dependents or they are overridden, and record the decision."""
-        document, kinds = self.record.documents[name], self.work.kinds
+        document = self.record.documents[name]
+        kinds = self.work.kinds
         if is_in_progress(document):
             return True
         remaining = map(self.ledger.desired_of, sorted(self._graph.consumers[name] - self._graph.leaving))

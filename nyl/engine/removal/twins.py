@@ -117,7 +117,8 @@ class TwinSearch:
 
     def _if_remaining(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a recorded unit that is declared, held or retained, or that is spared while `leaving` is not."""
-        name, driver = document.unit.name, self._workspace.recorded_driver(document.unit)
+        name = document.unit.name
+        driver = self._workspace.recorded_driver(document.unit)
         is_spared = name in self._spared and leaving.unit.name not in self._spared
         if declared := self._scripts_of(self._environment).get(name):
             yield LookAlike(declared, True)
@@ -125,7 +126,8 @@ class TwinSearch:
             yield LookAlike(as_checked(document, driver, self._workspace).rendered, True)
 
     def _entering(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        own, baselines = self._environment, self._baselines()
+        own = self._environment
+        baselines = self._baselines()
         declared = self._units(self._commit, own).keys()
         # Nothing has entered another environment since a run of this commit, so those need not be rendered.
         others = self._workspace.partial_project_at(self._commit).environments if baselines != [self._commit] else {}
@@ -142,7 +144,8 @@ class TwinSearch:
         # Services often have one teardown text, such as `./down.sh`, and differ only in their directories.
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
-        address, declared = UnitAddress(unit.name, environment), self._units(self._commit, self._environment).keys()
+        address = UnitAddress(unit.name, environment)
+        declared = self._units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return not all(has_same_teardown(leaving, address, spec, declared) for spec in earlier)
 
@@ -158,7 +161,8 @@ class TwinSearch:
 
     def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit was not declared at a commit that the leaving unit's environment last recorded."""
-        names, record = {unit.name, *unit.former_names}, self._ledger.snapshot.environment_record
+        names = {unit.name, *unit.former_names}
+        record = self._ledger.snapshot.environment_record
         commits = self._baselines()
         if record is not None and environment == self._environment:
             if names.isdisjoint(record.ownership):
@@ -171,7 +175,8 @@ class TwinSearch:
 
     def _baselines(self) -> list[str]:
         """Return the commits of the last transition and of the dead runs since."""
-        record, dead = self._ledger.snapshot.environment_record, self._ledger.takeover.runs.values()
+        record = self._ledger.snapshot.environment_record
+        dead = self._ledger.takeover.runs.values()
         recorded = [record.source_commit] if record else []
         return list(dict.fromkeys((*recorded, *(ref.record.source_commit for ref in dead))))
 
@@ -195,7 +200,8 @@ def record_twins(
 
     A twin is recorded in the leaving unit's document even if that is held, because later runs cannot see it enter.
     """
-    recorded, owned = ledger.recorded, prepared.kinds
+    recorded = ledger.recorded
+    owned = prepared.kinds
     leaving = [name for name, each in recorded.items() if owned.get(name) != (each.unit.api_version, each.unit.kind)]
     search = TwinSearch(workspace, ledger, RecordedKinds(workspace.recorded_driver), prepared.source.commit)
     twins = {each.unit.name: twin for each in search.scripts(leaving) if (twin := next(search.twins(each), None))}
@@ -241,7 +247,8 @@ def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
 
 
 def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
-    environment, similar = ledger.snapshot.environment, ledger.look_alikes[old]
+    environment = ledger.snapshot.environment
+    similar = ledger.look_alikes[old]
     new = similar.unit
     if similar.environment is None:
         has_run = ledger.provenance_of(new.name) is not None

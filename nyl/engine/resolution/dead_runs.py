@@ -130,7 +130,8 @@ def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
     for name in takeover.settled_at_once:
         ledger.settle(name, None)
     for name in takeover.pending:
-        unit, left = units.get(name), takeover.kind_left(name)
+        unit = units.get(name)
+        left = takeover.kind_left(name)
         if unit is None or (left is not None and left != (unit.rendered.api_version, unit.rendered.kind)):
             ledger.settle(name, None)
 
@@ -174,7 +175,8 @@ def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset
 
 
 def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
-    record, environment = saved.run.record, snapshot.environment
+    record = saved.run.record
+    environment = snapshot.environment
     if record.environment != environment:
         problem = f"belongs to environment {record.environment}, not to {environment}"
         fix = f"run the command with `-e {record.environment}`"
@@ -194,7 +196,9 @@ def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> 
 
 def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
     """Push whatever the remote lacks, and return whether the run has ended."""
-    access, run, refusals = store.access, saved.run.record.run, 0
+    access = store.access
+    run = saved.run.record.run
+    refusals = 0
     store.check_project(snapshot)
     for _ in attempts(access.clock.sleep, _TRIES):
         before = snapshot
@@ -222,7 +226,8 @@ def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, iden
 
 def _updates(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
     """Write the run ref's commit, and release the lease if the run finished without releasing it."""
-    run, lease = saved.record.run, snapshot.lease
+    run = saved.record.run
+    lease = snapshot.lease
     stored = snapshot.runs.get(run)
     if stored is None or run in recorded_runs(lease, {run: stored.commit}):
         restored = _late_results(store, saved, snapshot)
@@ -247,7 +252,8 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
 
     All others are dropped, so that an old file cannot bring back a unit that was removed since.
     """
-    run, read = saved.record.run, saved.record.read_observed
+    run = saved.record.run
+    read = saved.record.read_observed
     saved = with_stored_names({run: saved}, snapshot)[run]
     changed = store.changed_since(snapshot, read) if read else snapshot.observed.keys()
     useful = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, unit in changed)}
@@ -264,10 +270,13 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
 
 def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, changed: bool) -> bool:
     """Check whether the state is still waiting for the result of this execution."""
-    result, started, desired = saved.checkpoints[unit].observed, saved.desired.get(unit), snapshot.desired.get(unit)
+    result = saved.checkpoints[unit].observed
+    started = saved.desired.get(unit)
+    desired = snapshot.desired.get(unit)
     if started is None or desired is None or started.unit.uid != desired.unit.uid:
         return False
-    run, observed = saved.record.run, snapshot.observed.get(unit)
+    run = saved.record.run
+    observed = snapshot.observed.get(unit)
     if not changed:  # an operator allowed a retry, which has not run yet
         return _has_receipt_of(result, run) and started.execution_key == desired.execution_key
     condition = observed.condition if observed else None

@@ -73,7 +73,8 @@ class Forks:
 
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. A snapshot counts as its base."""
-        repository, tip = self._workspace.repository, self._tip
+        repository = self._workspace.repository
+        tip = self._tip
         if tip is None or recorded == self._commit:
             return _Fork(Relation.CONTAINS)
         deployed = Deployed(recorded, self._store, None)
@@ -94,13 +95,15 @@ class Forks:
 
         The changes of its producers count too, because a migration may be in an image that another unit builds.
         """
-        versions, source = self._versions, self._commit
+        versions = self._versions
+        source = self._commit
         if base is None or versions.version(self._name_at(unit, base), base) != versions.version(unit, source):
             return True
         if self._workspace.objects.resolve(recorded) is None:  # a snapshot that only the state repository has
             return False
         name = self._name_at(unit, recorded)
-        units, commits = versions.with_producers(name, recorded), (base, recorded, source)
+        units = versions.with_producers(name, recorded)
+        commits = (base, recorded, source)
         if not units:  # The recorded version cannot be read, so nothing shows that the source has it.
             return False
         if any(versions.has_undeclared_inputs(each, recorded) for each in units):

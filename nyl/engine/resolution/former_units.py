@@ -59,7 +59,9 @@ def _declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> It
 
 
 def _restore(ledger: Ledger, store: StateStore, name: str, former: FormerUnit) -> None:
-    desired, observed, stored = str(former.desired_commit), str(former.observed_commit), former.unit.name
+    desired = str(former.desired_commit)
+    observed = str(former.observed_commit)
+    stored = former.unit.name
     store.access.fetch_earlier((desired, observed))
     state = store.access.snapshot_at(desired, observed, f"at commit {desired}")
     receipt = state.observed[stored].receipt

@@ -287,7 +287,8 @@ class ForeignProducers(Struct, dict=True):
     def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
         """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
         environment = self._environment_of(UnitAddress(producer.provenance.unit, producer.provenance.environment))
-        names, current = self._names(environment), self._current(environment)
+        names = self._names(environment)
+        current = self._current(environment)
         assert isinstance(names, RecordedNames)
         document = next(each for each in names.state.desired.values() if each.unit.uid == producer.provenance.uid)
         if current is None or not (self._has_left(document) or names.is_unchanged(document, current.source.commit)):

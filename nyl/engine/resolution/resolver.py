@@ -231,7 +231,8 @@ class Resolver:
         Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or render first.
         Run the evaluation on any thread, then advance that consumer.
         """
-        decisions, evaluations = dict[str, Decision](), dict[str, Callable[[], None]]()
+        decisions = dict[str, Decision]()
+        evaluations = dict[str, Callable[[], None]]()
         pending = [self._units[changed]]
         while pending:
             unit = pending.pop()
@@ -323,7 +324,8 @@ class Resolver:
 
     def _floor(self, unit: CheckedUnit) -> str | None:
         """Return the commit before which a unit must not run. --reapply overrides `forwardOnly`."""
-        name, ledger = unit.name, self.ledger
+        name = unit.name
+        ledger = self.ledger
         if name in self._rules.reapplied:
             return None
         return forward_only_commit(unit.rendered.spec, ledger.desired_of(name), ledger.observed_of(name), unit.driver)
@@ -333,7 +335,8 @@ class Resolver:
 
         An ancestor of that execution's commit still runs if it has a version that the receipt lacks.
         """
-        recorded, observed = self.ledger.desired_of(name), self.ledger.observed_of(name)
+        recorded = self.ledger.desired_of(name)
+        observed = self.ledger.observed_of(name)
         if recorded and observed and observed.receipt and (attempts := attempts_of(recorded, observed)).started:
             attempted = attempts.source_commit or recorded.source_commit
             is_receipts_version = commit == self._source_commit or key == observed.receipt.execution_key
@@ -343,7 +346,8 @@ class Resolver:
 
     def _resolve_kept(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
         """Resolve a forward-only unit to its receipt, or return None if the unit is not skipped."""
-        commit, observed = self._floor(unit), self.ledger.observed_of(unit.name)
+        commit = self._floor(unit)
+        observed = self.ledger.observed_of(unit.name)
         if commit is None or not (observed and observed.receipt):
             return None
         skips = self._skips(unit.name, commit, resolution.key)
@@ -360,7 +364,8 @@ class Resolver:
         )
 
     def _apply_rules(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
-        ledger, name = self.ledger, unit.name
+        ledger = self.ledger
+        name = unit.name
         observed = ledger.observed_of(name)
         if resolution.key is None or resolution.resolved_spec is None:
             return replace(resolution, decision=permit_unevaluated(resolution.decision, repair_of(observed)))
@@ -460,14 +465,16 @@ class Resolver:
             reported = None if found.diagnostic.code is Code.RUN_CANCELLED else found.about(unit=unit.name)
             return Resolution(blocked(Cause.ERROR, found.diagnostic.message), error=reported)
         self.ledger.settle(unit.name, found.key)
-        observed, inspected = self.ledger.observed_of(unit.name), self.ledger.inspected.get(unit.name)
+        observed = self.ledger.observed_of(unit.name)
+        inspected = self.ledger.inspected.get(unit.name)
         if found.key is None:
             return Resolution(decide_unevaluated(observed, found.policy))
         attempted = self.ledger.has_attempt(unit.name)
         if is_reverted_failure(found.key, observed, attempted=attempted) and not self.ledger.is_held(unit.name):
             self.ledger.clear_condition(unit.name)
             observed = self.ledger.observed_of(unit.name)
-        version, retries = unit.driver.behavior_version, self._rules.retries
+        version = unit.driver.behavior_version
+        retries = self._rules.retries
         decision = decide(found.key, version, observed, found.policy, inspected, attempted=attempted, retries=retries)
         decision = decide_rerun(decision, found.inputs, observed)
         if decision.status is DecisionStatus.READY and (error := _size_error(unit, found.spec)):
@@ -499,7 +506,8 @@ class Resolver:
                 values[reference.pointer] = production.value(reference)
                 provenance[reference.pointer] = production.provenance
             resolved = substitute(unit.rendered.spec, values) if values else unit.rendered.spec
-            completion, policy = self._complete(unit, resolved), recovery_policy(unit, resolved)
+            completion = self._complete(unit, resolved)
+            policy = recovery_policy(unit, resolved)
             inputs = None if completion is None else self._inputs(unit, completion.spec)
         except NylError as error:
             return error

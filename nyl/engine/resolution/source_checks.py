@@ -121,7 +121,8 @@ def check_source(
     Raises NYL-SOURCE-UNREACHABLE and NYL-SOURCE-SUPERSEDED. Returns a warning for each deployed commit that is
     unavailable, so that it cannot be compared, and one if the run undoes a hotfix.
     """
-    environment, source = prepared.environment, prepared.source
+    environment = prepared.environment
+    source = prepared.source
     workspace.watched_refs.states.update((snapshot.desired_commit, _read_at(snapshot)))
     confirm_reachable(workspace, environment)
     if environment.is_preview:
@@ -135,7 +136,8 @@ def check_source(
         return ()
     if environment.source.promotion_path:
         return _replaced_override(workspace, prepared, store, snapshot)
-    remote, declared = SourceRemote(workspace), EnvironmentSource() if source.snapshot else environment.source
+    remote = SourceRemote(workspace)
+    declared = EnvironmentSource() if source.snapshot else environment.source
     promoted = {path: record.source_commit for path, record in snapshot.promotions.items()}
     field = CheckoutSource(workspace, remote, environment.name, declared, promoted)
     warnings = {}
@@ -159,7 +161,8 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     Call it after `check_source`. Only an implicit source commit has a branch, and a checkout at a pushed tag has none.
     Raises NYL-REMOTE-UNAVAILABLE.
     """
-    environment, source = prepared.environment, prepared.source
+    environment = prepared.environment
+    source = prepared.source
     is_explicit = source.override is not None or source.is_proposal or source.snapshot is not None
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
     if is_explicit or is_pinned:
@@ -184,7 +187,8 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
 
 def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
     """Return the environment's record at the last imported reconcile's commit, or None if unchanged."""
-    record, commits = ledger.snapshot.environment_record, _source_commits(ledger.takeover.runs)
+    record = ledger.snapshot.environment_record
+    commits = _source_commits(ledger.takeover.runs)
     if record is None or not commits or commits[-1] == record.source_commit:
         return None
     return replace(record, source_commit=commits[-1])
@@ -219,7 +223,9 @@ def _replaced_override(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Warn about the units that lose changes which were deployed with --source, such as a hotfix."""
-    record, commit, name = snapshot.environment_record, prepared.source.commit, prepared.name
+    record = snapshot.environment_record
+    commit = prepared.source.commit
+    name = prepared.name
     if record is None or record.source_commit == commit or not _is_override(prepared, store, snapshot):
         return ()
     remote = SourceRemote(workspace)
@@ -235,7 +241,8 @@ def _replaced_override(
     ]
     if not units:
         return ()
-    hotfix, path = record.source_commit[:12], prepared.environment.source.promotion_path
+    hotfix = record.source_commit[:12]
+    path = prepared.environment.source.promotion_path
     keep = Sentence("merge it and run ", command("promote", path=path)) if path else "merge it"
     return (
         Diagnostic(
@@ -265,7 +272,9 @@ def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: C
 
 def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
     """Return whether --source selected the deployed commit, as far as that is known without a round trip."""
-    promotion, record, access = prepared.source.promotion, snapshot.environment_record, store.access
+    promotion = prepared.source.promotion
+    record = snapshot.environment_record
+    access = store.access
     if promotion and record and promotion.sequence <= (record.applied_promotion_sequence or 0):
         return True
     path = f":(top,literal){access.paths.environment}"
@@ -320,7 +329,8 @@ class _Comparison(Struct, dict=True):
 
     def check_field(self) -> None:
         """Reject a `source` field that a newer commit has replaced, if it would go back or undo a newer pin."""
-        declared, deployed = self.field.declared, self.deployed
+        declared = self.field.declared
+        deployed = self.deployed
         may_differ = declared.commit or (declared.revision and not self.contains_deployed)
         if deployed.commit == self.commit or not (may_differ or self.field.is_pinned_upstream(deployed.commit)):
             return
@@ -345,13 +355,15 @@ class _Comparison(Struct, dict=True):
     @property
     def is_tip_without_history(self) -> bool:
         """Whether the source commit is a remote tip, and comparing it with the deployed commit would need a fetch."""
-        workspace, other = self.workspace, self.deployed.commit
+        workspace = self.workspace
+        other = self.deployed.commit
         is_cut_off = other in boundary(workspace.repository) or workspace.objects.resolve(other) is None
         return is_cut_off and workspace.watched_refs.is_tip(self.commit)
 
     @cached_property
     def is_older(self) -> bool | None:
-        recorded, name = self.deployed.commit, self.environment.name
+        recorded = self.deployed.commit
+        name = self.environment.name
         is_older = self._precedes(recorded)
         if not self._contains(recorded):
             self.deployed.resolve_snapshot(fetch=True)
@@ -411,7 +423,9 @@ class _Comparison(Struct, dict=True):
     @cached_property
     def _tips(self) -> dict[str, str]:
         """The tips of the source commit's branch that it does not contain, with their refs."""
-        remote, as_of, revision = self.remote, self.deployed.desired, self.field.declared.revision
+        remote = self.remote
+        as_of = self.deployed.desired
+        revision = self.field.declared.revision
         tips = dict.fromkeys(remote.revision_tips(revision, as_of)[:1], revision) if revision else {}
         if self._follows is Follows.PROTECTED_CHECKOUT:
             tips = newer_tips(remote, self.environment, self.commit, as_of)

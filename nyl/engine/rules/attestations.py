@@ -130,7 +130,8 @@ class UnitAttestations(Struct, frozen=True):
         return self.dead_runs.index(subject.run) if subject.run in self.dead_runs else len(self.dead_runs)
 
     def _ran_after(self, dependency: str, unit: str) -> bool:
-        own, theirs = receipt_subject(self._observed(unit)), receipt_subject(self._observed(dependency))
+        own = receipt_subject(self._observed(unit))
+        theirs = receipt_subject(self._observed(dependency))
         if own and theirs and self._rank(unit) >= 0 and own.run in set(self.snapshot.evidence):
             # `recover --accept` adopts a result after other runs were recorded. Only the run IDs order them.
             return str(theirs.run) > str(own.run)
@@ -353,7 +354,8 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
 
 def _upstream(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> list[str]:
     """Return a unit and its direct and indirect dependencies, nearest first."""
-    found, seen = [unit], {unit}
+    found = [unit]
+    seen = {unit}
     for name in found:  # the list grows during the loop
         new = sorted(set(dependencies_of(name)) - seen)
         seen.update(new)

@@ -81,7 +81,8 @@ def with_rollback_fix(warning: Diagnostic, *, is_forward_only: bool = False, is_
     """Add the ways to continue a rollback to the warning about a script that failed in it."""
     if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
         return warning
-    environment, unit = str(warning.environment), str(warning.unit)
+    environment = str(warning.environment)
+    unit = str(warning.unit)
     if is_forward_only and is_forced:
         step = Sentence(
             "a rollback skips this forward-only unit unless you pass --reapply; if the execution changed nothing, run ",

@@ -366,7 +366,8 @@ def without_sensitive_values(
     """Return new versions of the observed documents that store an output which `desired` declares as sensitive."""
     cleaned = {}
     for name, document in desired.items():
-        stored, sensitive = observed.get(name), _sensitive(document.resolved_spec) if document else []
+        stored = observed.get(name)
+        sensitive = _sensitive(document.resolved_spec) if document else []
         if stored and stored.receipt and stored.receipt.outputs.keys() & sensitive:
             outputs = {output: value for output, value in stored.receipt.outputs.items() if output not in sensitive}
             cleaned[name] = replace(stored, receipt=replace(stored.receipt, outputs=outputs))
@@ -487,7 +488,8 @@ def _sensitive(spec: Mapping[str, Any]) -> list[str]:
 
 def _unmarked(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the output declarations with some of the `sensitive` marks omitted or false."""
-    outputs, names = spec["outputs"], _sensitive(spec)
+    outputs = spec["outputs"]
+    names = _sensitive(spec)
     sizes = (len(names), *range(1, len(names)))
     for subset in islice((subset for size in sizes for subset in combinations(names, size)), _MAX_SUBSETS):
         plain = {name: {key: value for key, value in outputs[name].items() if key != "sensitive"} for name in subset}

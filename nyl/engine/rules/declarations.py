@@ -73,7 +73,8 @@ def find_lineage(
             found[commit] = successor
     if tip in found:
         return Lineage({tip: found[tip]}, (), roots)
-    reached, edges = {tip}, list[tuple[str, str]]()
+    reached = {tip}
+    edges = list[tuple[str, str]]()
     for commit in searched:
         if commit in reached and commit not in found:
             reached.update(graph[commit])
@@ -167,7 +168,8 @@ class RecordedKinds(Struct, frozen=True):
         return RecoveryPolicy.CONVERGE if self.retries else self._driver(document).recovery(document.resolved_spec)
 
     def _driver(self, document: DesiredUnit) -> Driver:
-        driver, unit = self.driver_of(document.unit), document.unit
+        driver = self.driver_of(document.unit)
+        unit = document.unit
         if driver is None:
             raise NylError(
                 Code.KIND_UNKNOWN,
@@ -186,11 +188,13 @@ def with_policy(document: DesiredUnit, policy: DeletionPolicy, *, tears_down: bo
     """Return the document with this deletion policy, which also applies to its pending deletion."""
     if policy is policy_of(document.resolved_spec) or not follows_source(document):
         return document
-    deletion, field = document.deletion, {_FIELD: policy.value}
+    deletion = document.deletion
+    field = {_FIELD: policy.value}
     if deletion is not None:
         destroys = tears_down and policy is DeletionPolicy.TEARDOWN
         deletion = replace(deletion, intent=DeletionIntent.TEARDOWN if destroys else DeletionIntent.RETAIN)
-    spec, resolved = {**document.spec, **field}, {**document.resolved_spec, **field}
+    spec = {**document.spec, **field}
+    resolved = {**document.resolved_spec, **field}
     return replace(document, spec=spec, resolved_spec=resolved, deletion=deletion)
 
 
@@ -224,8 +228,10 @@ def _search(
     unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
 ) -> tuple[dict[str, None], dict[str, Declaration]]:
     """Return the commits back to the unit's last selected declarations, children first, and those declarations."""
-    searched, found = dict[str, None](), dict[str, Declaration]()
-    pending, older = {next(iter(graph))}, set[str]()
+    searched = dict[str, None]()
+    found = dict[str, Declaration]()
+    pending = {next(iter(graph))}
+    older = set[str]()
     for commit, parents in graph.items():
         if not pending:
             break

@@ -29,7 +29,8 @@ class EvidenceCheckpoint(Struct, frozen=True):
     def described(self) -> dict[str, Any]:
         """Return the fields shown in reports."""
         observed = self.checkpoint.observed
-        receipt, condition = observed.receipt, observed.condition
+        receipt = observed.receipt
+        condition = observed.condition
         success = receipt if condition is None else None
         finished = success.finished_at if success else condition.since if condition else None
         return {

@@ -213,7 +213,8 @@ def changed_inputs(
         old = substitute(recorded.spec, dict(_values_at(recorded.resolved_spec, promoted)))
         new = substitute(spec, promoted)
     else:
-        old, new = recorded.resolved_spec, spec
+        old = recorded.resolved_spec
+        new = spec
         if recorded.inputs.fingerprint != inputs.fingerprint:
             # A driver that completes its spec by rendering supplies the fingerprint itself.
             subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
@@ -223,7 +224,8 @@ def changed_inputs(
             other.append(reason)
     if receipt.behavior_version != driver.behavior_version:
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
-    before, after = keyed_spec(driver, old, recorded.inputs.sources), keyed_spec(driver, new, inputs.sources)
+    before = keyed_spec(driver, old, recorded.inputs.sources)
+    after = keyed_spec(driver, new, inputs.sources)
     fields = tuple(_differences(before, after, ""))
     values = tuple(
         ValueChange(field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))

@@ -132,7 +132,8 @@ def held_detail(document: DesiredUnit | None, observed: ObservedUnit | None, obs
     Falls back to `obstacle`, the reason that the unit cannot be resolved.
     """
     pending = document.hold.pending if document and document.hold else None
-    condition, repair = observed.condition if observed else None, repair_of(observed)
+    condition = observed.condition if observed else None
+    repair = repair_of(observed)
     parts = [f"{condition.state}: {condition.reason}"] if condition else []
     if document is not None and document.deletion is not None:
         requested = document.deletion.requested
@@ -193,7 +194,8 @@ def require_repairable(snapshot: StateSnapshot, unit: str, runs_natively: Callab
 
     Raises NYL-UNIT-UNKNOWN, or NYL-EXEC-REFUSED if the unit is not held, has no incarnation or has no native tool.
     """
-    document, environment = snapshot.desired.get(unit), snapshot.environment
+    document = snapshot.desired.get(unit)
+    environment = snapshot.environment
     if document is None:
         raise no_such_unit(environment, unit, snapshot.desired)
     if document.lifecycle is not LifecycleState.HELD:
@@ -244,13 +246,16 @@ def _after_hold(document: DesiredUnit) -> LifecycleState:
 
 
 def _change(document: DesiredUnit, wanted: HeldDeclaration, recorded: PendingChange | None) -> PendingChange | None:
-    deletion, key = None, wanted.key
+    deletion = None
+    key = wanted.key
     if wanted.kind is None:
         if document.deletion is not None or (document.hold and document.hold.before is LifecycleState.RETAINED):
             return None
-        deletion, key = DeletionReason.OMISSION, None
+        deletion = DeletionReason.OMISSION
+        key = None
     elif wanted.kind != (document.unit.api_version, document.unit.kind):
-        deletion, key = DeletionReason.KIND_CHANGE, None
+        deletion = DeletionReason.KIND_CHANGE
+        key = None
     elif key is None:
         return recorded if recorded and recorded.deletion is None else None
     elif key == document.execution_key:

@@ -119,7 +119,9 @@ class Ledger(Struct, dict=True):
     def restore(self, document: DesiredUnit, result: Checkpoint) -> None:
         """Record a released unit again."""
         name = document.unit.name
-        self.desired[name], self.results[name], self.restored[name] = document, result, result.observed
+        self.desired[name] = document
+        self.results[name] = result
+        self.restored[name] = result.observed
 
     def drop(self, unit: str, kept: DesiredUnit | None = None) -> None:
         """Delete a unit's records, optionally keeping the desired document `kept`."""
@@ -184,7 +186,8 @@ class Ledger(Struct, dict=True):
         """
         for name, hold in self.holds.items():
             unit = self.renames.get(name, name)
-            recorded, before = self.desired_of(unit), self.snapshot.desired.get(unit)
+            recorded = self.desired_of(unit)
+            before = self.snapshot.desired.get(unit)
             if recorded is None and before is not None:
                 self.desired[unit] = held_without_incarnation(before, hold)
             else:
@@ -216,7 +219,8 @@ class Ledger(Struct, dict=True):
 
     def facts_of(self, unit: str) -> ReceiptFacts:
         """Return the unit's latest receipt in the form that drivers receive."""
-        observed, recorded = self.observed_of(unit), self.desired_of(unit)
+        observed = self.observed_of(unit)
+        recorded = self.desired_of(unit)
         uid = recorded.unit.uid if recorded else None
         allows_empty = recorded is not None and predates_empty_secret_check(recorded, observed)
         if observed is None or observed.receipt is None:
@@ -266,7 +270,8 @@ def find_renames(
 
     `dead` contains the unimported runs, with their units under the stored names.
     """
-    desired, observed = dict(state.desired), dict[str, ObservedUnit | None](state.observed)
+    desired = dict(state.desired)
+    observed = dict[str, ObservedUnit | None](state.observed)
     for name, (entry, *_) in inherited_entries(dead, ()).items():
         if entry.document is not None:
             desired[name] = entry.document
@@ -302,9 +307,11 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
     """Give renamed or moved units the attempts of the records that they replace in `target`."""
-    desired, observed = dict(moved.desired), dict(moved.observed)
+    desired = dict(moved.desired)
+    observed = dict(moved.observed)
     for unit in desired.keys() & set(units):
-        replaced, failure = target.desired.get(unit), target.observed.get(unit)
+        replaced = target.desired.get(unit)
+        failure = target.observed.get(unit)
         desired[unit], inherited = inherit_attempts(desired[unit], observed.get(unit), replaced, failure)
         if inherited is not None:
             observed[unit] = inherited
@@ -315,7 +322,8 @@ def written_documents(
     ledger: Ledger,
 ) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
     """Return the documents that differ from the snapshot, with None for deleted ones."""
-    before, dropped = ledger.snapshot, ledger.dropped
+    before = ledger.snapshot
+    dropped = ledger.dropped
     desired: dict[str, DesiredUnit | None] = {
         name: None for name in dropped if name in before.desired and name not in ledger.desired
     }
@@ -329,7 +337,8 @@ def written_documents(
 
 def with_renames(transition: Transition, ledger: Ledger) -> Transition:
     """Extend a transition so that it also moves the files of renamed units."""
-    stored, renamed = ledger.before_renames, ledger.snapshot
+    stored = ledger.before_renames
+    renamed = ledger.snapshot
     if stored is None:
         return transition
     moved = ledger.renames.values()

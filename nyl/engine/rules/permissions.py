@@ -175,7 +175,8 @@ def destruction_reason(planned: Planned) -> str:
 
 def _objections(planned: Planned, permission: Permission) -> Iterator[Stop]:
     """Yield the stops that apply, starting with the one that no approval lifts."""
-    ceiling, approved = permission.ceiling, permission.approved_digest
+    ceiling = permission.ceiling
+    approved = permission.approved_digest
     if ceiling.newer_commit and (destroyed := _destroyed_resources(planned)):
         yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {ceiling.newer_commit}")
     # An approval of exactly this plan is a review of it.
@@ -246,7 +247,8 @@ def _uncovered(
     """
     known = set(reviewed)
     created = {change.address for change in known if change.action in _NEW_OBJECT}
-    added, altered = [], []
+    added = []
+    altered = []
     for change in fresh:
         address = change.address
         if change not in known and not (change.action in _IN_PLACE and address in created):

@@ -75,7 +75,8 @@ def versions_to_tear_down(unit: Deployed, has_other_files: Callable[[DesiredUnit
     """
     document = unit.document
     executions = attempts_of(document, unit.observed).versions
-    first, later = list[Version](), list[Version]()
+    first = list[Version]()
+    later = list[Version]()
     for execution in reversed(executions):
         if "teardown" not in execution.spec:
             continue
@@ -99,7 +100,8 @@ def replaced_teardown_warning(before: Deployed, unit: RenderedUnit) -> Diagnosti
         is_replaced = "teardown" in earlier.spec and teardown_inputs(earlier.spec) != teardown_inputs(unit.spec)
         if not is_replaced or have_claims(earlier.spec, unit.spec):
             continue
-        commit, preview = earlier.source_commit[:12], document.unit.environment
+        commit = earlier.source_commit[:12]
+        preview = document.unit.environment
         return Diagnostic(
             Code.TEARDOWN_INCOMPLETE,
             f"unit {unit.name} of {preview} has another `teardown`, `values` or `env` than in commit {commit}, so its "

@@ -174,7 +174,8 @@ class Takeover(Struct, dict=True):
         if not entries:
             return None
         entry, *earlier = entries
-        recorded, newer = snapshot.observed.get(unit), self._is_outdated(entry)
+        recorded = snapshot.observed.get(unit)
+        newer = self._is_outdated(entry)
         decision = decide_import(entry, key, recorded, newer)
         self._record(entry, decision)
         if decision.fate in _KEEPS_EVIDENCE:
@@ -467,7 +468,8 @@ def _decide_teardown(checkpoint: Checkpoint) -> ImportDecision:
 
 
 def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | None) -> ImportDecision:
-    condition, receipt = checkpoint.observed.condition, checkpoint.observed.receipt
+    condition = checkpoint.observed.condition
+    receipt = checkpoint.observed.receipt
     if condition is not None and condition.state is ConditionState.UNCERTAIN:
         return ImportDecision(ImportOutcome.UNCERTAIN)
     if condition is not None:

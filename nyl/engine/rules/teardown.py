@@ -209,7 +209,8 @@ def decide_teardown(
         return _behind(facts) or TeardownDecision(status)
     if stuck := _decide_condition(facts) or _unrequested(facts) or _spared(facts):
         return stuck
-    document, subject = facts.document, _subject(facts)
+    document = facts.document
+    subject = _subject(facts)
     missing = missing_approval(subject, approval, _need_of_approval(facts)) if needs_approvals else None
     grant = Grant(
         approval=missing is not None,
@@ -298,7 +299,8 @@ def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: L
 
 def is_owned(document: DesiredUnit) -> bool:
     """Return whether a document records the unit as part of the ownership set."""
-    hold, deletion = document.hold, document.deletion
+    hold = document.hold
+    deletion = document.deletion
     if document.lifecycle is LifecycleState.RETAINED or (hold and hold.before is LifecycleState.RETAINED):
         return False
     if hold is not None and hold.pending is not None and hold.pending.deletion is DeletionReason.OMISSION:
@@ -336,7 +338,8 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
 
 
 def _subject(facts: TeardownFacts) -> ApprovalSubject:
-    document, policy = facts.document, effective_policy(facts.policy, facts.observed)
+    document = facts.document
+    policy = effective_policy(facts.policy, facts.observed)
     is_repaired = repair_of(facts.observed) is not None
     return ApprovalSubject(document.execution_key, document.unit.uid, policy, facts.replanned, is_repaired)
 
@@ -414,7 +417,8 @@ def _unready(document: DesiredUnit) -> TeardownDecision:
 
 
 def _waiting_reason(facts: TeardownFacts) -> str:
-    observed, deletion = facts.observed, facts.document.deletion
+    observed = facts.observed
+    deletion = facts.document.deletion
     condition = observed.condition if observed else None
     if condition is not None and condition.work is Work.TEARDOWN:
         how = "failed" if condition.state is ConditionState.FAILED else "is uncertain"
@@ -439,7 +443,8 @@ def _without_incarnation(document: DesiredUnit, wish: TeardownIntent) -> Desired
 
 
 def _deletion(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> Deletion:
-    previous, owned = document.deletion, is_owned(document)
+    previous = document.deletion
+    owned = is_owned(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
     hold = (wish.everything and (owned or kind_changed)) or wish.hold or (previous is not None and previous.hold)
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:

@@ -130,7 +130,8 @@ def records_of(
 def rejecting_rollback(version: Version, records: Sequence[PromotionRecord]) -> PromotionRecord | None:
     """Return the rollback that left a version, unless it was promoted again. `records` are a path's, newest first."""
     for record, before in pairwise(records):
-        promoted, left = Version.of(record), Version.of(before)
+        promoted = Version.of(record)
+        left = Version.of(before)
         if record.rollback and left.commit == version.commit == promoted.commit:
             # A rollback within one commit rejects only the values that it leaves.
             if version.values == left.values != promoted.values:

@@ -179,16 +179,19 @@ class Conclusion(Struct, frozen=True, dict=True):
         if record.settled is not None and self.only is not None:
             # A settled state includes every unit's declarations at its source commit, such as `attestations`.
             self._update_current_units(None)
-        ledger, facts = self.ledger, self.facts
+        ledger = self.ledger
+        facts = self.facts
         body = summary(self.shown, self.recovered, self.imported, self._details())
         transition = ledger_transition(ledger, facts, self.shown, body, runner, evaluated_at)
-        desired, observed = transition.desired, transition.observed
+        desired = transition.desired
+        observed = transition.observed
         transition = replace(
             transition,
             observed={**observed, **without_sensitive_values(desired, {**ledger.snapshot.observed, **observed})},
             observations=outdated_observations(ledger.snapshot, observed),
         )
-        stored, writes = self.ledger.snapshot.environment_record, not transition.empty
+        stored = self.ledger.snapshot.environment_record
+        writes = not transition.empty
         restores = self._applied_sequence is not None and restores_promoted_commit(self.prepared, self.ledger.snapshot)
         if (
             desired
@@ -201,7 +204,8 @@ class Conclusion(Struct, frozen=True, dict=True):
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
-        snapshot, leaving = self.ledger.snapshot, self.leaving
+        snapshot = self.ledger.snapshot
+        leaving = self.leaving
         pending = self.deletions.failed_before_start
         rows = [row for row in self.shown if row.unit not in pending]
         restored = [row.unit for row in rows if self.deletions.overrides_declaration(row.unit)]
@@ -245,8 +249,10 @@ class Conclusion(Struct, frozen=True, dict=True):
     def _in_rollback(self, warning: Diagnostic) -> Diagnostic:
         if warning.unit is None or warning.unit not in self.failed_rollbacks:
             return warning
-        unit, snapshot = self.prepared.units[warning.unit], self.ledger.snapshot
-        recorded, observed = snapshot.desired.get(unit.name), snapshot.observed.get(unit.name)
+        unit = self.prepared.units[warning.unit]
+        snapshot = self.ledger.snapshot
+        recorded = snapshot.desired.get(unit.name)
+        observed = snapshot.observed.get(unit.name)
         commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         return with_rollback_fix(warning, is_forward_only=commit is not None, is_forced=self.reapplies)
 
@@ -308,7 +314,8 @@ class Conclusion(Struct, frozen=True, dict=True):
                     self.ledger.desired[name] = pending
 
     def _wanted(self, name: str) -> HeldDeclaration:
-        kind, resolution = self.prepared.kinds.get(name), self.resolutions.get(name)
+        kind = self.prepared.kinds.get(name)
+        resolution = self.resolutions.get(name)
         return HeldDeclaration(self.facts.source_commit, kind, resolution.key if resolution else None)
 
     @property
@@ -325,7 +332,8 @@ class Conclusion(Struct, frozen=True, dict=True):
 
     def _is_deployed(self, name: str) -> bool:
         """Return whether a unit needs no run. Unlike `_is_current`, this allows a hold and a skip by a rollback."""
-        resolution, observed = self.resolutions[name], self.ledger.observed_of(name)
+        resolution = self.resolutions[name]
+        observed = self.ledger.observed_of(name)
         if resolution.status is DecisionStatus.CURRENT or resolution.is_skipped:
             return True
         if observed is None or observed.receipt is None or observed.condition is not None:

@@ -351,9 +351,11 @@ class NewerTip:
 
     def _compare(self, address: UnitAddress) -> bool:
         """Return whether the two commits differ in the own inputs of a unit or of a producer that it reads."""
-        environment, name = address.environment or self._name, address.unit
+        environment = address.environment or self._name
+        name = address.unit
         try:
-            source, tip = self._at(environment, self._source), self._at(environment, self.commit)
+            source = self._at(environment, self._source)
+            tip = self._at(environment, self.commit)
         except NylError:
             return True
         if source is None or tip is None or name not in source.prepared.units or name not in tip.prepared.units:
@@ -368,7 +370,8 @@ class NewerTip:
         return any(self._differs(UnitAddress(each.unit, each.environment or environment)) for each in producers)
 
     def _execution(self, name: str, tip: OwnInputs | None) -> Execution:
-        kind, reverted = self._own.prepared.kinds[name], tuple[str, ...]()
+        kind = self._own.prepared.kinds[name]
+        reverted = tuple[str, ...]()
         deployed = self._deployed_version(name)
         if tip is not None and tip.prepared.kinds.get(name) == kind and deployed is not None:
             reverted = missing_changes(deployed, self._own.version(name), tip.version(name))
@@ -376,7 +379,8 @@ class NewerTip:
 
     def _deployed_version(self, name: str) -> UnitVersion | None:
         """Return the version of a unit's receipt, or None if its desired document was not kept."""
-        observed, recorded = self._ledger.observed_of(name), self._ledger.desired_of(name)
+        observed = self._ledger.observed_of(name)
+        recorded = self._ledger.desired_of(name)
         if not (observed and observed.receipt and recorded):
             return UnitVersion()
         driver = self._own.prepared.units[name].driver
@@ -387,11 +391,13 @@ class NewerTip:
 
     def _is_deployed(self, own: OwnInputs | None, name: str) -> bool:
         """Return whether a unit would have its receipt's execution key if its producers had not changed."""
-        observed, recorded = self._ledger.observed_of(name), self._ledger.desired_of(name)
+        observed = self._ledger.observed_of(name)
+        recorded = self._ledger.desired_of(name)
         if own is None or name not in own.prepared.units or not (observed and observed.receipt and recorded):
             return False
         recorded = last_success(recorded, observed) or recorded
-        unit, keys = own.prepared.units[name], dependency_keys(recorded.resolved_spec)
+        unit = own.prepared.units[name]
+        keys = dependency_keys(recorded.resolved_spec)
         values = _recorded_values(unit, recorded)
         if values is None:
             return False
@@ -428,7 +434,8 @@ class Reviews(Struct, frozen=True):
 
     def deletion(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
         """Review a teardown, release or retention. A started or requested teardown is limited only by the plan."""
-        digests, review = self.kinds.reports_digest(document), ReviewDecision()
+        digests = self.kinds.reports_digest(document)
+        review = ReviewDecision()
         if self.plan:
             review = review_deletion(self.plan.units.get(name), document, effect, reports_digest=digests)
         # A run that died while it planned the teardown may have been about to stop it.

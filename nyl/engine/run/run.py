@@ -185,9 +185,11 @@ class Run(ABC):
     def _commit(self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion) -> _End:
         if self._outcome.cancelled or self._outcome.interruption is not None:
             return self._end_early(session, conclusion, self._outcome.interruption)
-        clock, runner = self._workspace.clock, runner_name(self._workspace.environ)
+        clock = self._workspace.clock
+        runner = runner_name(self._workspace.environ)
         try:
-            transition, landed = conclusion.transition(runner, clock.now()), Landed(None, None)
+            transition = conclusion.transition(runner, clock.now())
+            landed = Landed(None, None)
             if any(executor.policy_results.values()):
                 from nyl.engine.rules.policies import policy_summary
 

@@ -112,7 +112,9 @@ def resolve_environment(
 
     Fingerprints run in `slots`. Without slots they are skipped, and drivers complete specs only from their caches.
     """
-    workspace, states, units = invocation.workspace, invocation.states, prepared.units
+    workspace = invocation.workspace
+    states = invocation.states
+    units = prepared.units
     history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history)
@@ -193,8 +195,12 @@ def finish_survey(
     reapplied: frozenset[str] = frozenset(),
 ) -> Survey:
     """Do the rest of `survey_environment`. The `reapplied` units run even if they are current."""
-    workspace, own, snapshot, slots = invocation.workspace, start.own, start.snapshot, start.slots
-    prepared, planning = own.prepared, start.planning
+    workspace = invocation.workspace
+    own = start.own
+    snapshot = start.snapshot
+    slots = start.slots
+    prepared = own.prepared
+    planning = start.planning
     facts = RunFacts.preview(prepared.name, prepared.source, snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(allow_teardown=planning), kinds_of(prepared.units))
     rules = RunRules(

@@ -16,8 +16,10 @@ from nyl.project.units import UnitAddress
 
 def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress] = ()) -> UnitReport:
     """Add the producers that a unit waits for or that are `expected` to run, and the changes of its own inputs."""
-    prepared, ledger = survey.prepared, survey.ledger
-    unit, observed = prepared.units[row.unit], ledger.observed_of(row.unit)
+    prepared = survey.prepared
+    ledger = survey.ledger
+    unit = prepared.units[row.unit]
+    observed = ledger.observed_of(row.unit)
     receipt = observed.receipt if observed else None
     producers = survey.resolutions[row.unit].producers
     awaited = [address for address, found in producers.items() if isinstance(found, Unavailable) or address in expected]
@@ -30,7 +32,8 @@ def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress]
         receipt is not None,
         repeats_test=_repeats_test(survey, unit),
     )
-    inputs, promoted = prepared.inputs[row.unit].record, survey.promotions.values(unit)
+    inputs = prepared.inputs[row.unit].record
+    promoted = survey.promotions.values(unit)
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, ledger.desired_of(row.unit), receipt, promoted)
     return replace(row, wait=wait, changed=changed)
 
@@ -46,7 +49,8 @@ def _repeats_test(survey: Survey, unit: CheckedUnit) -> bool:
 
 def only_waits(survey: Survey, name: str) -> bool:
     """Return whether a unit is blocked only because its producers have yet to run."""
-    resolution, observed = survey.resolutions[name], survey.ledger.observed_of(name)
+    resolution = survey.resolutions[name]
+    observed = survey.ledger.observed_of(name)
     awaited = [
         found.is_pending if address.environment else _has_work(survey.resolutions[address.unit])
         for address, found in resolution.producers.items()

@@ -306,7 +306,8 @@ def _target_trees(workspace: Workspace, request: TreeRequest, commit: str | None
 
     Raises NYL-TARGET-UNKNOWN and project errors.
     """
-    options, carry_files = request.options, open_carry_files(workspace)
+    options = request.options
+    carry_files = open_carry_files(workspace)
     session = (
         worktree_session(workspace, options, carry_files)
         if commit is None
@@ -324,7 +325,8 @@ def _target_trees(workspace: Workspace, request: TreeRequest, commit: str | None
 
 def _check_output(workspace: Workspace, folder: Path) -> None:
     """Reject an output directory that contains the project or is inside .git."""
-    output, project = folder.resolve(), workspace.folder.resolve()
+    output = folder.resolve()
+    project = workspace.folder.resolve()
     if project.is_relative_to(output) or any(part.lower() == ".git" for part in output.parts):
         problem = "contains the project" if project.is_relative_to(output) else "is inside .git"
         raise NylError(
@@ -336,7 +338,8 @@ def _check_output(workspace: Workspace, folder: Path) -> None:
 
 def _check_sources(workspace: Workspace, folder: Path, tree: RenderedTree) -> None:
     """Reject an output directory that contains the tree's sources, which discovery would then skip."""
-    output, root = folder.resolve(), workspace.root.resolve()
+    output = folder.resolve()
+    root = workspace.root.resolve()
     for path in tree.inputs if output.is_relative_to(root) else ():
         if not path.startswith(RESERVED) and (root / path).is_relative_to(output):
             raise NylError(
@@ -362,7 +365,8 @@ def _publication_details(publication: LazyPublication) -> Mapping[str, str | Non
 
 def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTreeRequest) -> Report:
     base = _revision(workspace, request)
-    old, new = trees.tree_at(base), trees.tree()
+    old = trees.tree_at(base)
+    new = trees.tree()
     before = old.files if old else {}
     changed = [path for path, facts in new.files.items() if path in before and before[path].sha256 != facts.sha256]
     removed = [path for path in before if path not in new.files]
@@ -424,7 +428,8 @@ def _exit(request: DiffTreeRequest, differs: bool) -> Exit:
 
 
 def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report:
-    published, tree = trees.publication.folder, trees.tree()
+    published = trees.publication.folder
+    tree = trees.tree()
     update = published_update(tree, published, published.index.owner if published.index else None)
     changes = update.changes
     old = published.read_many((*changes.changed, *changes.removed))

@@ -110,7 +110,8 @@ def _first_error(
 
 
 def _describe(outcome: ConversionOutcome) -> dict[str, Any]:
-    draft, problem = outcome.draft, outcome.problem
+    draft = outcome.draft
+    problem = outcome.problem
     status = ("converted" if draft.enabled else "disabled") if draft else "skipped" if problem else "covered"
     reviews = draft.reviews if draft else [ReviewNote(problem.message, problem.fix, True)] if problem else []
     return {
@@ -126,7 +127,8 @@ def _application_warnings(outcomes: Sequence[ConversionOutcome]) -> Iterator[Dia
     """Yield one warning per distinct problem, with the Applications that have it."""
     problems: dict[tuple[Code, str, str], list[tuple[str, Location]]] = {}
     for outcome in outcomes:
-        name, draft = outcome.document.name, outcome.draft
+        name = outcome.document.name
+        draft = outcome.draft
         if outcome.problem is not None:
             key = (Code.APPLICATION_SKIPPED, outcome.problem.message, outcome.problem.fix)
             problems.setdefault(key, []).append((name or outcome.document.location.file, outcome.document.location))

@@ -80,7 +80,8 @@ def diff(workspace: Workspace, request: ReleaseRequest, *, detailed_exitcode: bo
 
     Reports kubectl failures as NYL-KUBECTL-FAILED. Raises NYL-KUBECTL-UNAVAILABLE and the errors of `render`.
     """
-    command, differs = _ClusterCommand(workspace, request, KubectlVerb.DIFF), False
+    command = _ClusterCommand(workspace, request, KubectlVerb.DIFF)
+    differs = False
     with command.reporting_failure():
         objects, _ = command.connect()
         differs = diff_objects(command.cluster, objects)

@@ -96,7 +96,8 @@ def install(repository: Repository, *, shared: bool) -> HookStatus:
     Raises NYL-HOOK-REFUSED if the hook would be overwritten, if other repositories use the directory and `shared` is
     false, or if the existing hook cannot be moved safely. None of these is an error if that hook already calls nyl.
     """
-    place, current = _hook_place(repository), status(repository)
+    place = _hook_place(repository)
+    current = status(repository)
     is_tracked = _is_tracked(repository, place.hook)
     is_committed = is_tracked and (current.before is None or _is_tracked(repository, current.before))
     if is_committed and current.state is HookState.INSTALLED:
@@ -207,7 +208,8 @@ def _is_tracked(repository: Repository, file: Path) -> bool:
 
 def _is_in_worktree(repository: Repository, folder: Path) -> bool:
     """Return whether `git add` can reach the files of a directory."""
-    root, resolved = repository.root, folder.resolve()
+    root = repository.root
+    resolved = folder.resolve()
     is_private = resolved.is_relative_to(repository.common_dir.resolve())
     return root is not None and resolved.is_relative_to(root.resolve()) and not is_private
 
@@ -299,7 +301,8 @@ def _write_hook(hook: Path, text: bytes) -> None:
 
 def _places(repository: Repository) -> list[HookPlace]:
     """Return the active hooks directory and the default one, which core.hooksPath may override."""
-    active, own = _hook_place(repository), _place_at(repository, repository.common_dir / "hooks")
+    active = _hook_place(repository)
+    own = _place_at(repository, repository.common_dir / "hooks")
     return [active] if active.folder == own.folder else [active, own]
 
 

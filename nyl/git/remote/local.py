@@ -183,7 +183,8 @@ class Offline(EmbeddedRemote):
     def _known_refs(self, patterns: Sequence[str]) -> tuple[dict[str, str], dict[str, str], dict[str, str]]:
         """Return the matching local, remote-tracking and fetched refs, by their names on the remote."""
         tracking = self._original.tracking_ref(_BRANCHES) or ""
-        tracked, fetched = {}, {}
+        tracked = {}
+        fetched = {}
         for ref, commit in list_refs(self.repository, *filter(None, (f"{FETCHED}/", tracking))).items():
             if ref.startswith(FETCHED):
                 name = ref.removeprefix(f"{FETCHED}/").partition("/")[2]

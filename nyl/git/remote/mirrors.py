@@ -73,7 +73,8 @@ def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
     `mirror` returns it from then on.
     """
     location = _absolute(project, check_url(url))
-    git_dir, cached = _persistent_path(project, location), _cache_path(cache, location)
+    git_dir = _persistent_path(project, location)
+    cached = _cache_path(cache, location)
     git_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with file_lock(git_dir.with_suffix(".lock")):
         object_format = _known_format(git_dir) or _known_format(cached) or project.object_format
@@ -130,7 +131,8 @@ def _transport(project: Repository, url: str) -> list[tuple[str, str]]:
     actions/checkout stores its token in a header for the whole server, which overrides all other credentials. Another
     repository therefore gets that header only if the user supplied its token and has not set NYL_GIT_TOKEN.
     """
-    settings, server = list(project.settings.transport()), _other_repository_server(project, url)
+    settings = list(project.settings.transport())
+    server = _other_repository_server(project, url)
     if server is None:
         return settings
     environ = project.gateway.variables
@@ -141,7 +143,8 @@ def _transport(project: Repository, url: str) -> list[tuple[str, str]]:
     settings = [(name, value) for name, value in settings if name != header or _token_digest(value) is None]
     # The empty value disables general helpers, which would store the token on the runner. A helper for one owner or
     # repository is added again, so that it takes precedence.
-    helper, narrower = f"credential.{server}.helper", re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
+    helper = f"credential.{server}.helper"
+    narrower = re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
     kept = [(setting.name, setting.value) for setting in project.settings.settings if narrower.fullmatch(setting.name)]
     return [*settings, (helper, ""), *kept, (helper, _TOKEN_HELPER)]
 

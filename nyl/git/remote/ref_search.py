@@ -102,7 +102,8 @@ class WatchingRemote(Remote):
         # Every read of a state refreshes the watched refs, so that they can be compared with it.
         refreshes = complete or not watched.fetched.keys() >= set(tips)
         extra = sorted(watched.wanted.difference(() if refreshes else watched.fetched, tips, complete))
-        requested, states = (*tips, *extra, *complete), frozenset(watched.states)
+        requested = (*tips, *extra, *complete)
+        states = frozenset(watched.states)
         if tips or not watched.fetched.keys() >= set(extra):
             refs = self._fetch_tips((*tips, *extra), complete, watched.depth)
             watched.depth = 1

@@ -380,7 +380,8 @@ class Watch:
 
     def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB) -> bool:
         """Watch more paths, and return whether that succeeded."""
-        add_watch, prefix = _libc().inotify_add_watch, os.fsencode(root) + b"/"
+        add_watch = _libc().inotify_add_watch
+        prefix = os.fsencode(root) + b"/"
         for path in paths:
             _watch_counts[self._handle] += 1
             mask = _CHANGES if _is_folder(path) else file_events | _DONT_FOLLOW
@@ -400,7 +401,8 @@ class Watch:
         if not self._is_complete or any(descriptor < 0 for descriptor, _, _ in events):
             return None
         watched = self._watched()
-        changed, known = {watched[descriptor] + name for descriptor, _, name in events}, set(watched)
+        changed = {watched[descriptor] + name for descriptor, _, name in events}
+        known = set(watched)
         if any(_is_folder(path) or f"{path}/" in known for path in changed):
             return None
         return {path: path in known for path in changed}

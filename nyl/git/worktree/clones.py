@@ -80,7 +80,8 @@ class Clones:
             url = parent.repository.config(f"submodule.{name}.url") or self._url(parent, settings.get("url", ""))
             repository = self._initialized(parent, name, path, commit) or self._fetch(parent, url, settings, commit)
             with ObjectReader(repository) as objects:
-                entries, root = objects.tree(commit), self._project.root
+                entries = objects.tree(commit)
+                root = self._project.root
                 is_checked_out = root is not None and (root / path / ".git").exists()
                 filtered = FilteredFiles(repository, objects, entries, root / path if root and is_checked_out else None)
         except NylError as error:

@@ -124,7 +124,8 @@ def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
     if not data.startswith(_INDEX_VERSIONS):
         raise OSError(f"{index} is not a version 2 or 3 index")
     stamps: dict[str, Stamp] = {}
-    prefix, offset = posixpath.join(folder, ""), _INDEX_HEADER.size
+    prefix = posixpath.join(folder, "")
+    offset = _INDEX_HEADER.size
     for _ in range(_INDEX_HEADER.unpack_from(data)[1]):
         ctime, ctime_ns, mtime, mtime_ns, inode, mode, size = _INDEX_ENTRY.unpack_from(data, offset)
         flags = offset + _INDEX_ENTRY.size + oid_size
@@ -234,7 +235,8 @@ def digest(path: Path) -> bytes:
 @contextmanager
 def metadata_outside(checkout: Path) -> Iterator[None]:
     """Move `.git` to the checkout's parent, where Git finds it but a hash of the checkout's files does not."""
-    inside, outside = checkout / ".git", checkout.parent / ".git"
+    inside = checkout / ".git"
+    outside = checkout.parent / ".git"
     if not inside.is_dir():
         yield
         return
@@ -267,7 +269,8 @@ def _open_directory(folder: str) -> "os._ScandirIterator[str]":
 
 
 def _read_refs(repository: Repository) -> dict[str, str]:
-    common, namespaces = repository.common_dir, (*_NAMESPACES, _FETCHED)
+    common = repository.common_dir
+    namespaces = (*_NAMESPACES, _FETCHED)
     if (common / "reftable").is_dir():
         return list_refs(repository, *namespaces)
     # Loose refs are read first, so that a concurrent `git pack-refs` cannot hide one.

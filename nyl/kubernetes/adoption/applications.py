@@ -21,7 +21,8 @@ from nyl.project.files.paths import ancestor_directories
 from nyl.project.files.trees import WholeTree
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
-APPLICATION, APPLICATION_SET = ("argoproj.io", "Application"), ("argoproj.io", "ApplicationSet")
+APPLICATION = ("argoproj.io", "Application")
+APPLICATION_SET = ("argoproj.io", "ApplicationSet")
 FROM_CLUSTER = "run `kubectl get applications -A -o yaml | nyl discover --applications -`"
 _KIND = re.compile(r"""kind["']?\s*:\s*["']?Application(Set)?\b""")
 _Struct = TypeVar("_Struct", bound=Struct)
@@ -314,7 +315,8 @@ def _transformed_files(tree: WholeTree) -> dict[str, str]:
     transforming = []
     for file, data in sorted(tree.read_many(files).items()):
         with suppress(NylError):
-            document, folder = read_mapping(data, file), posixpath.dirname(file)
+            document = read_mapping(data, file)
+            folder = posixpath.dirname(file)
             lists = (document.get(field) for field in ("resources", "bases", "components"))
             entries = (str(entry) for items in lists if isinstance(items, list) for entry in items)
             resources[folder] = [posixpath.normpath(posixpath.join(folder, entry)) for entry in entries]

@@ -92,7 +92,8 @@ def _chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout |
         if checkout.url is None:
             return {"name": f"/{path}"}
         return {"repository": f"git+{checkout.url}", "name": path or ".", "version": source.target_revision}
-    url, version = source.url.rstrip("/"), _version(draft, source)
+    url = source.url.rstrip("/")
+    version = _version(draft, source)
     if url.startswith("oci://") and source.chart in ("", posixpath.basename(url)):
         url, _, name = url.rpartition("/")
         return {"repository": url, "name": name, "version": version}
@@ -101,7 +102,8 @@ def _chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout |
 
 def _version(draft: Draft, source: DeclaredApplicationSource) -> str:
     """Return the chart's version. A range becomes the version that Argo CD resolved, if the input has a status."""
-    application, version = draft.application, source.target_revision
+    application = draft.application
+    version = source.target_revision
     revisions = application.status.sync.revisions if application.spec.sources else (application.status.sync.revision,)
     resolved = dict(zip((item.url + item.chart for item in application.sources), revisions, strict=False))
     current = resolved.get(source.url + source.chart, "")

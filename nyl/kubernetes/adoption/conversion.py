@@ -77,7 +77,8 @@ class ConversionOutcome:
 
     def skip(self, error: NylError) -> None:
         """Record why the Application is not converted."""
-        self.draft, self.problem = None, error.diagnostic
+        self.draft = None
+        self.problem = error.diagnostic
 
     @contextmanager
     def skipping_on_error(self) -> Iterator[None]:
@@ -183,7 +184,8 @@ def _generated_applications(session: RenderSession, choice: TargetChoice) -> Ite
     """Yield the namespace and name of an existing target's Applications, including those of excluded Releases."""
     if choice.existing is None:
         return
-    plan, local = plan_target(session, choice.existing.target), session.declarations.releases
+    plan = plan_target(session, choice.existing.target)
+    local = session.declarations.releases
     releases = [(release.group, release.document) for release in plan.releases.values()]
     for group in (group for group in plan.groups.values() if not group.source.is_remote):
         releases += [(group, local[file]) for file in source_files(replace(group.source, exclude=()), local)]
@@ -210,7 +212,8 @@ def _name_groups(session: RenderSession, outcomes: Sequence[ConversionOutcome]) 
             key = (outcome.target.name, outcome.draft.application.spec.project)
             groups.setdefault((*key, json.dumps(outcome.settings, sort_keys=True)), []).append(outcome.draft)
     has_several = len({*session.declarations.targets, *(target for target, _, _ in groups)}) > 1
-    root, taken = _groups_directory(session), set(session.declarations.groups)
+    root = _groups_directory(session)
+    taken = set(session.declarations.groups)
     taken |= {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
     for (target, project, _), drafts in sorted(groups.items(), key=lambda item: (-len(item[1]), item[0])):
         name = resource_name(f"{target}-{project}" if has_several else project)
@@ -233,7 +236,8 @@ def _groups_directory(session: RenderSession) -> str:
 
 
 def _render(trial: TrialRendering, outcome: ConversionOutcome) -> None:
-    draft, target = outcome.draft, outcome.target
+    draft = outcome.draft
+    target = outcome.target
     if draft is None or target is None:
         return
     metadata = {"name": draft.name, "namespace": draft.application.namespace}
@@ -287,7 +291,8 @@ def _review_shared_objects(outcomes: Sequence[ConversionOutcome]) -> None:
     """Disable a Release that has an object of an earlier one, because a tree allows only one owner."""
     owners: dict[tuple[str, ObjectIdentity], str] = {}
     for outcome in outcomes:
-        draft, target = outcome.draft, outcome.target
+        draft = outcome.draft
+        target = outcome.target
         if draft is None or target is None or not draft.enabled:
             continue
         keys = [
@@ -315,7 +320,8 @@ def _files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Ite
     projects = _ProjectDefinitions(session)
     created: dict[str, list[Mapping[str, Any]]] = {}
     for directory, members in sorted(groups.items()):
-        target, drafts = members[0].target, [member.draft for member in members if member.draft]
+        target = members[0].target
+        drafts = [member.draft for member in members if member.draft]
         assert target is not None
         reference, definitions = projects.reference(drafts[0].application.spec.project)
         known = [item for items in created.values() for item in items]

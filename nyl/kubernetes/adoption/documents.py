@@ -30,7 +30,8 @@ _WIDTH = 120
 
 def group_settings(application: Application, argocd_namespace: str) -> dict[str, Any]:
     """Return the settings that only a group can have. Raises NotConvertible for an invalid sync policy."""
-    metadata, policy = application.metadata, application.spec.sync_policy
+    metadata = application.metadata
+    policy = application.spec.sync_policy
     if Validator(rendered_schema("ApplicationGroup")).problems({"syncPolicy": policy}):
         fix = "compare it with `nyl schema ApplicationGroup`"
         raise NotConvertible("Its `syncPolicy` has an invalid or unsupported field.", fix)
@@ -130,7 +131,8 @@ def _override(application: Application, group: Mapping[str, Any]) -> dict[str, d
 
 def _lines(mapping: Mapping[str, Any], indent: int) -> Iterator[str]:
     for key, value in mapping.items():
-        head, flow = f"{' ' * indent}{_flow(key)}:", _flow(value)
+        head = f"{' ' * indent}{_flow(key)}:"
+        flow = _flow(value)
         is_short = len(head) + len(flow) < _WIDTH and (indent or key != "spec")
         if is_short or not value or not isinstance(value, Mapping | list):
             yield f"{head} {flow}"

@@ -98,7 +98,8 @@ class Draft:
 
     def substitute(self, text: str, source: DeclaredApplicationSource) -> str:
         """Expand Argo CD's build variables. As in Argo CD, `$$` is a dollar sign and unknown variables are empty."""
-        metadata, spec = self.application.metadata, self.application.spec
+        metadata = self.application.metadata
+        spec = self.application.spec
         is_foreign = self.application.status.controller_namespace not in ("", metadata.namespace)
         variables = {
             "$": "$",

@@ -36,7 +36,8 @@ def add_kustomization(
     draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess
 ) -> None:
     """Add a source's Kustomize document, and a kustomization for its overrides. Raises NylError."""
-    options, directory = source.kustomize or KustomizeOptions(), repository_path("", source.path)
+    options = source.kustomize or KustomizeOptions()
+    directory = repository_path("", source.path)
     draft.review_capabilities(options.kube_version, options.api_versions)
     overrides = _edited({}, draft, source, checkout)
     if checkout.url is not None and overrides:
@@ -91,7 +92,8 @@ def _definitions(name: str, value: Any) -> Iterator[dict[str, Any]]:
 
 def _equivalent(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess) -> bytes:
     """Return a kustomization for the Release's directory that builds the same objects as Argo CD."""
-    directory, new_file = repository_path("", source.path), draft.free_path(KUSTOMIZATION_FILES[0])
+    directory = repository_path("", source.path)
+    new_file = draft.free_path(KUSTOMIZATION_FILES[0])
     paths = (posixpath.join(directory, name) for name in KUSTOMIZATION_FILES)
     file = next((path for path in paths if checkout.read(path) is not None), None)
     if file is None:
@@ -133,7 +135,8 @@ def _edited(
     original: Mapping[str, Any], draft: Draft, source: DeclaredApplicationSource, checkout: Checkout
 ) -> dict[str, Any]:
     """Apply the source's overrides as `kustomize edit` does."""
-    options, directory = source.kustomize or KustomizeOptions(), repository_path("", source.path)
+    options = source.kustomize or KustomizeOptions()
+    directory = repository_path("", source.path)
     labels = {key: draft.substitute(value, source) for key, value in options.common_labels.items()}
     annotations = {
         key: draft.substitute(value, source) if options.common_annotations_envsubst else value

@@ -54,7 +54,8 @@ def selects(options: DirectoryOptions, path: str) -> bool:
 
 
 def _add_git_source(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess) -> None:
-    directory, status = repository_path("", source.path), draft.application.status
+    directory = repository_path("", source.path)
+    status = draft.application.status
     if not any(checkout.tree.under(directory)):
         raise NotConvertible(f"The directory {source.path} is not in {checkout.tree.name}.", "correct the source path")
     declared = [item for item in (source.helm, source.kustomize, source.directory, source.plugin) if item is not None]
@@ -89,7 +90,8 @@ def _with_override_files(
     draft: Draft, source: DeclaredApplicationSource, checkout: Checkout
 ) -> DeclaredApplicationSource:
     """Merge the files in which Argo CD Image Updater and other tools override a source."""
-    metadata, merged = draft.application.metadata, source
+    metadata = draft.application.metadata
+    merged = source
     for suffix in ("", f"-{metadata.name}", f"-{metadata.namespace}_{metadata.name}"):
         file = posixpath.join(repository_path("", source.path), f".argocd-source{suffix}.yaml")
         if (content := checkout.read(file)) is not None:

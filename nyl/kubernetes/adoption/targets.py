@@ -91,7 +91,8 @@ def _canonical(cluster: Destination) -> Destination:
 
 
 def _reuse(matches: Sequence[EffectiveTarget], cluster: Destination) -> TargetChoice:
-    target, problem = matches[0], None
+    target = matches[0]
+    problem = None
     if len(matches) > 1:
         names = ", ".join(match.name for match in matches)
         problem = NotConvertible(f"Several targets deploy to its cluster: {names}.", "choose one with --target")
@@ -125,8 +126,10 @@ class _NewTargets(Struct, frozen=True):
     has_remote_clusters: bool
 
     def target(self, cluster: Destination) -> TargetChoice:
-        name, problem = self.names[cluster], None
-        labels, resources = {"target": name}, self._cluster(cluster)
+        name = self.names[cluster]
+        problem = None
+        labels = {"target": name}
+        resources = self._cluster(cluster)
         declared = self.declarations.clusters.get(name)
         if declared is not None and _canonical(declared.destination) != cluster:
             problem = NotConvertible(f"The Cluster {name} has another destination.", "pass a new name to --target")
@@ -152,13 +155,15 @@ class _NewTargets(Struct, frozen=True):
 
     def _instance(self, *, is_remote: bool) -> tuple[str, list[dict[str, Any]]]:
         """Return an instance's name and its missing resources. Without `clusterRef`, each cluster runs its own."""
-        instances, clusters = self.declarations.argocd_instances, self.declarations.clusters
+        instances = self.declarations.argocd_instances
+        clusters = self.declarations.clusters
         for instance in instances.values():
             host = clusters.get(instance.cluster or "")
             fits = _canonical(host.destination) == _IN_CLUSTER if host else not is_remote
             if fits and instance.namespace == self.argocd_namespace:
                 return instance.name, []
-        name, spec = unique_name("argocd", instances), {"namespace": self.argocd_namespace}
+        name = unique_name("argocd", instances)
+        spec = {"namespace": self.argocd_namespace}
         if not self.has_remote_clusters:
             return name, [resource("ArgoCDInstance", name, spec)]
         hosted = {**spec, "clusterRef": {"name": self.names[_IN_CLUSTER]}}

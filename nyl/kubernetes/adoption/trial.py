@@ -135,21 +135,24 @@ class TrialRendering(Struct, frozen=True, dict=True):
     def _has_files(self, source: DeclaredApplicationSource) -> bool:
         """Check whether this repository has a source's directory, or the values files that refer to it."""
         helm = (item.helm for application in self.applications for item in application.sources if item.helm)
-        prefix, directory = f"${source.ref}/", posixpath.normpath(source.path).strip("/")
+        prefix = f"${source.ref}/"
+        directory = posixpath.normpath(source.path).strip("/")
         files = (
             file.removeprefix(prefix) for options in helm for file in options.value_files if file.startswith(prefix)
         )
         return any(map(self.session.tree.entry, files)) or any(self.session.tree.under(directory))
 
     def _checkout(self, source: DeclaredApplicationSource) -> Checkout:
-        url, revision = source.url, source.target_revision
+        url = source.url
+        revision = source.target_revision
         if self.is_own(url) and revision.removeprefix("refs/heads/") in self._worktree_revisions:
             return Checkout(self.session.tree)
         fix = "pin `targetRevision` to a tag or full commit ID, or run `nyl discover` in a clone of that branch"
         unpinned = NotConvertible(f"It follows {revision or 'HEAD'} of {url}, which is not checked out here.", fix)
         if revision in ("", "HEAD", "main", "master"):
             raise unpinned
-        git, title = self.session.git_files, f"the source {url}"
+        git = self.session.git_files
+        title = f"the source {url}"
         try:
             commit = pinned_commit(git, chart_reference(f"git+{url}", "", revision), title)
         except NylError as error:
@@ -157,12 +160,14 @@ class TrialRendering(Struct, frozen=True, dict=True):
         return Checkout(git.tree(url, commit, title), url)
 
     def _build(self, directory: str, files: Mapping[str, bytes]) -> dict[str, Any]:
-        metadata, file = {"name": "overrides"}, "overrides.nyl.yaml"
+        metadata = {"name": "overrides"}
+        file = "overrides.nyl.yaml"
         release = {"apiVersion": "k8s.nyl/v1", "kind": "Release", "metadata": metadata}
         text = documents_text([release, {**release, "kind": "Kustomize", "spec": {"path": f"/{directory}"}}])
         document = ReleaseDocument(metadata["name"], None, {}, Location(file, 1), 0, release)
         fresh = self.render(document, {**files, file: text.encode()}, None)
-        objects, offset = {}, 0
+        objects = {}
+        offset = 0
         for path, size in zip(fresh.release.files, fresh.release.sizes, strict=True):
             objects[path] = read_manifests(fresh.bodies[offset : offset + size].decode(), path)[0].value
             offset += size

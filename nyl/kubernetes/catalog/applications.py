@@ -102,7 +102,8 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     Target settings override the instance defaults per key; labels and annotations are merged. Raises
     NYL-RESOURCE-INVALID for an invalid name.
     """
-    target, argocd = context.target, context.argocd
+    target = context.target
+    argocd = context.argocd
     settings = {**argocd.catalog_defaults, **target.catalog}
     name = catalog_name(target, argocd)
     if name is None:
@@ -386,7 +387,8 @@ def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectD
 
 def _from_definition(context: CatalogContext, definition: AppProjectDefinition) -> Manifest:
     manifest = definition.manifest
-    declared, namespace = manifest.get("metadata") or {}, context.argocd.namespace
+    declared = manifest.get("metadata") or {}
+    namespace = context.argocd.namespace
     expected = {"apiVersion": _API_VERSION, "kind": "AppProject"}
     mismatches = [
         f"its {field} is {manifest[field]}, not {value}"

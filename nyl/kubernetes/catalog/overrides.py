@@ -241,7 +241,8 @@ def violations(
     project: _Data, application: Manifest, argocd_namespace: str, objects: Collection[ObjectIdentity]
 ) -> Iterator[tuple[str, str]]:
     """Yield each violation with the project field that causes it."""
-    spec, home = application.value["spec"], application.identity.namespace
+    spec = application.value["spec"]
+    home = application.identity.namespace
     if home != argocd_namespace and not _permits(_entries(project, "sourceNamespaces", str), home):
         yield f"source namespace {home}", "sourceNamespaces"
     url = spec["source"]["repoURL"]
@@ -287,7 +288,8 @@ def _may_be_cluster(entry: _Data, destination: _Data) -> bool:
 def _denying_list(project: _Data, obj: ObjectIdentity) -> str | None:
     """Without a whitelist, all namespaced kinds are permitted, but no cluster-scoped ones."""
     scope = "namespace" if obj.namespace else "cluster"
-    allowed, denied = f"{scope}ResourceWhitelist", f"{scope}ResourceBlacklist"
+    allowed = f"{scope}ResourceWhitelist"
+    denied = f"{scope}ResourceBlacklist"
     is_unrestricted = obj.namespace and project.get(allowed) is None
     if not (is_unrestricted or _is_listed(project, allowed, obj)):
         return allowed

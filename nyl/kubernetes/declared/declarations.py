@@ -184,7 +184,8 @@ def _parse_deployment_target(
     document: _Document, location: Location, repositories: Mapping[str, GitRepository]
 ) -> DeploymentTarget:
     """Build a DeploymentTarget. Raises NYL-REPOSITORY-UNKNOWN, NYL-URL-REFUSED and NYL-PATH-REFUSED."""
-    metadata, spec = document["metadata"], document["spec"]
+    metadata = document["metadata"]
+    spec = document["spec"]
     name = metadata["name"]
     return DeploymentTarget(
         name=name,

@@ -71,7 +71,8 @@ def source_files(source: GroupSource, files: Iterable[str]) -> list[str]:
     prefix = f"{source.path}/" if source.path else ""
     paths = [path for path in sorted(files) if path.startswith(prefix)]
     names = [path[len(prefix) :] for path in paths]
-    included, excluded = _matcher(source.include), _matcher(source.exclude)
+    included = _matcher(source.include)
+    excluded = _matcher(source.exclude)
     return [
         path
         for path, name in zip(paths, names, strict=True)
@@ -97,7 +98,8 @@ def empty_groups(
     for group in groups:
         if group.name in populated:
             continue
-        path, tree = group.source.path, tree_of(group)
+        path = group.source.path
+        tree = tree_of(group)
         if any(file != path for file, _ in tree.under(path)):
             fix = f"add a Release, or check `path`, `include`, `exclude` and `recursive` in `spec.source`; {_DISABLE}"
             yield _warning(group.location, f"ApplicationGroup {group.name} has no Release in {path or '/'}", fix)

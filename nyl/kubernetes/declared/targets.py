@@ -183,10 +183,10 @@ def select_target(declarations: Declarations, name: str | None) -> EffectiveTarg
     if name is not None and name in targets:
         return effective_target(declarations, targets[name])
     if not targets:
-        message, fix = (
-            "The project has no DeploymentTarget.",
+        message = "The project has no DeploymentTarget."
+        fix = (
             "declare a DeploymentTarget with `spec: {clusterRef: {name: <cluster>}, publication: {repository: "
-            "{repoURL: <url>}, revision: <branch>}}`",
+            "{repoURL: <url>}, revision: <branch>}}`"
         )
     elif name is None:
         message = f"The project has several DeploymentTargets: {', '.join(sorted(targets))}."

@@ -141,7 +141,8 @@ class _Validation:
 
     def _check_permissions(self, target: EffectiveTarget, releases: Iterable[GroupRelease]) -> None:
         """Check sources and destinations. Kinds are known only after rendering."""
-        context, names = _catalog_context(self._declarations, target, self._own_url), ApplicationNames(target.context)
+        context = _catalog_context(self._declarations, target, self._own_url)
+        names = ApplicationNames(target.context)
         catalog = [project.manifest for project in self.projects if project.target == target.name]
         for release in releases:
             name = names.of(release.group, release.document)
@@ -182,7 +183,8 @@ def named_applications(
 ) -> Iterator[NamedApplication]:
     """Yield the Applications of the Releases and the catalog. Add invalid names to `problems`."""
     names = ApplicationNames(target.context)
-    cluster, namespace = target.argocd_cluster, target.argocd.namespace
+    cluster = target.argocd_cluster
+    namespace = target.argocd.namespace
     for release in releases:
         try:
             name = names.of(release.group, release.document)

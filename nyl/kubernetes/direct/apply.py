@@ -248,7 +248,8 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
     missing = _missing_namespaces(cluster, objects)
     defined = _declared_scopes(obj.manifest for obj in objects)
     differs = definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
-    ordinary, custom = [], []
+    ordinary = []
+    custom = []
     for obj in objects:
         if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
             continue

@@ -275,7 +275,8 @@ class _Standalone(Struct, frozen=True):
         return DirectRelease(self.source.document.name, name, _ordered(objects), all_warnings, job.destination)
 
     def _job(self, inputs: Mapping[str, Any] | None) -> ReleaseJob:
-        document, target = self.source.document, self.target.target if self.target else None
+        document = self.source.document
+        target = self.target.target if self.target else None
         in_group = self.group.destination_namespace if self.group else None
         return ReleaseJob(
             address=ReleaseAddress(self.group.name if self.group else "", document.name),

@@ -127,7 +127,8 @@ class ChartRenderer:
         """
         key = self._key(call)
         if (cached := self._outputs.get(key)) is not None:
-            output, undeclared = zlib.decompress(cached.compressed), cached.undeclared_apis
+            output = zlib.decompress(cached.compressed)
+            undeclared = cached.undeclared_apis
         else:
             undeclared = []
             guarded = self._render_guarded(call, undeclared)
@@ -304,7 +305,8 @@ def backdate_values(value: Any) -> Any:
 
 def differing_templates(first: bytes, second: bytes) -> list[str]:
     """Return the names of the templates whose output differs. Output without a source comment is named `?`."""
-    one, other = _by_template(first), _by_template(second)
+    one = _by_template(first)
+    other = _by_template(second)
     return sorted(name for name in one.keys() | other.keys() if one.get(name) != other.get(name))
 
 

@@ -150,7 +150,8 @@ class Charts:
             return data
 
     def _pull(self, reference: ChartReference) -> FoundChart:
-        key, title = f"{CHART}{reference}", f"the chart {reference}"
+        key = f"{CHART}{reference}"
+        title = f"the chart {reference}"
         self._downloads.repositories.check(reference)
 
         def fetch() -> bytes:

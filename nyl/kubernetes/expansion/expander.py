@@ -96,7 +96,8 @@ class Expander:
             }
             level = self._next_level(level, jobs, dependencies)
         objects = tuple(item.manifest for item in level)
-        sources, artifacts = dict(sorted(dependencies.sources.items())), dict(sorted(dependencies.artifacts.items()))
+        sources = dict(sorted(dependencies.sources.items()))
+        artifacts = dict(sorted(dependencies.artifacts.items()))
         warnings = tuple({warning.message: warning for warning in dependencies.warnings}.values())
         return ExpandedRelease(
             objects, sources, frozenset(dependencies.folders), artifacts, warnings, dependencies.links

@@ -116,7 +116,8 @@ class KustomizeInput:
 
     def _add_repository(self, url: str) -> str:
         reference = git_reference(url)
-        key, title = f"{KUSTOMIZATION}{reference}", f"the kustomization {reference}"
+        key = f"{KUSTOMIZATION}{reference}"
+        title = f"the kustomization {reference}"
         root = _local_name(key)
         if key in self.artifacts:
             return posixpath.join(root, reference.name)
@@ -183,7 +184,8 @@ def inherit_metadata(manifest: Manifest, parent: Manifest) -> Manifest:
     """Add the parent's labels and annotations. The object's own entries take precedence."""
     for key in ("labels", "annotations"):
         metadata = manifest.value.get("metadata") or {}
-        inherited, own = parent.value["metadata"].get(key), metadata.get(key) or {}
+        inherited = parent.value["metadata"].get(key)
+        own = metadata.get(key) or {}
         if inherited and isinstance(own, dict):
             manifest = replace(manifest, value={**manifest.value, "metadata": {**metadata, key: inherited | own}})
     return manifest

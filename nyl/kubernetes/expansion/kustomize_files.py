@@ -142,7 +142,8 @@ class _Kustomization:
 
     def _add_chart(self, chart: Mapping[str, Any], home: Any) -> None:
         """Add a chart if the repository has it where Kustomize looks before it pulls."""
-        home, name = str(home or "charts"), chart.get("name")
+        home = str(home or "charts")
+        name = chart.get("name")
         if home.startswith("/") or not name:
             return
         inner = f"{name}-{chart['version']}/{name}" if chart.get("version") and chart.get("repo") else str(name)

@@ -160,7 +160,8 @@ def is_expandable(manifest: Manifest, aliases: Mapping[str, str]) -> bool:
 
 def expandable(manifest: Manifest, aliases: Mapping[str, str]) -> Use | None:
     """Parse a document, or return None for an ordinary object. Raises NYL-RESOURCE-INVALID and reference errors."""
-    api, kind = manifest.value.get("apiVersion"), manifest.value.get("kind")
+    api = manifest.value.get("apiVersion")
+    kind = manifest.value.get("kind")
     if not isinstance(api, str) or not isinstance(kind, str):
         return None
     alias = aliases.get(f"{api}/{kind}")
@@ -194,7 +195,9 @@ def chart_reference(
     """Parse `spec.chart`. Raises NYL-CHART-REFERENCE, and NYL-CHART-UNPINNED for an inexact remote version."""
     if repository is None or repository.startswith(_LOCAL) or repository == ".":
         return _parse_local(repository, name, version, location)
-    base, name, version = _check_url(repository, location), name or "", version or ""
+    base = _check_url(repository, location)
+    name = name or ""
+    version = version or ""
     if base.startswith(_GIT):
         return _parse_git(base.removeprefix(_GIT), name, version, location)
     if base.startswith("oci://"):
@@ -273,7 +276,8 @@ def _check_version(manifest: Manifest, api: str, kind: str) -> None:
 def _helm_chart(manifest: Manifest) -> ChartUse:
     value = manifest.value
     _check(manifest, value, "HelmChart", "HelmChart")
-    metadata, spec = value["metadata"], value["spec"]
+    metadata = value["metadata"]
+    spec = value["spec"]
     chart = spec["chart"]
     reference = chart_reference(chart.get("repository"), chart.get("name"), chart.get("version"), manifest.location)
     title = f"HelmChart {metadata['name']}"

@@ -35,7 +35,8 @@ class TreeReader:
 
     def resolve(self, path: str) -> str:
         """Replace the symlinks in a path with their targets. The path need not exist."""
-        resolved, remaining = "", path.split("/")
+        resolved = ""
+        remaining = path.split("/")
         followed: list[str] = []
         while remaining:
             part = remaining.pop(0)

@@ -30,7 +30,8 @@ def read_value_files(
             if inner.startswith("../"):
                 message = f"{use.title}: the values file {written} is outside the chart."
                 raise NylError(Code.PATH_REFUSED, message, "write its path from the repository root, starting with `/`")
-            name, data = written, chart.content.files.get(inner)
+            name = written
+            data = chart.content.files.get(inner)
         else:
             name = local_path(written, project_folder)
             data = reader.file(name, use.title)

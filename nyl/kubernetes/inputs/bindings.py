@@ -148,7 +148,8 @@ def _source(context: BindingContext, place: str, kind: str, fields: Any, owner: 
         return InlineValue(fields)
     if kind in REFERENCE_KEYS:
         return FromUnit(fields, kind)
-    path, pointer = fields["path"], fields.get("pointer", "")
+    path = fields["path"]
+    pointer = fields.get("pointer", "")
     if kind == "fromFile":
         return FromFile(path, pointer)
     if kind == "fromPublication":

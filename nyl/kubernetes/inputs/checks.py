@@ -142,7 +142,8 @@ def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | 
     elif context.units.values is None or context.units.is_known(str(binding.address), binding.input):
         return None
     else:
-        sentence, fix = f"has an unresolved {binding.source.key} reference.", "run the command again"
+        sentence = f"has an unresolved {binding.source.key} reference."
+        fix = "run the command again"
     return context.error(Code.INPUT_BINDING, binding.place, sentence, fix)
 
 
@@ -151,7 +152,8 @@ def _carried(source: FromPublication) -> str | None:
 
 
 def _is_own_publication(context: BindingContext, source: FromGit) -> bool:
-    publication, lock = context.target.publication, source.lock
+    publication = context.target.publication
+    lock = source.lock
     if lock.revision.removeprefix("refs/heads/") != publication.revision:
         return False
     if publication.prefix and not lock.path.startswith(f"{publication.prefix}/"):

@@ -120,7 +120,8 @@ class SourceReader:
         return _select_value(binding, InputSource.GIT, document, source.pointer, lock.path, where)
 
     def _from_unit(self, binding: Binding, source: FromUnit) -> Bound:
-        units, key = self._context.units, str(binding.address)
+        units = self._context.units
+        key = str(binding.address)
         origin = InputSource(source.key)
         describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:

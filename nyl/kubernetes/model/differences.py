@@ -36,7 +36,8 @@ def file_difference(path: str, old: bytes | None, new: bytes | None) -> FileDiff
     names = f"a/{path}" if old is not None else _DEV_NULL, f"b/{path}" if new is not None else _DEV_NULL
     head = f"--- {names[0]}\n+++ {names[1]}\n"
     try:
-        before, after = _lines(old), _lines(new)
+        before = _lines(old)
+        after = _lines(new)
     except UnicodeDecodeError:
         return FileDifference(path, kind, f"Binary files a/{path} and b/{path} differ\n", 0, 0)
     body = list(_hunks(before, after))
@@ -60,7 +61,8 @@ def _hunks(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
     first = max(start - _CONTEXT, 0)
     # Skip the common prefix and suffix, which would dominate the run time for long files.
     rest = max(end - _CONTEXT, 0)
-    old, new = before[first : len(before) - rest], after[first : len(after) - rest]
+    old = before[first : len(before) - rest]
+    new = after[first : len(after) - rest]
     for group in SequenceMatcher(None, old, new).get_grouped_opcodes(_CONTEXT):
         yield _header(group, first)
         for tag, i1, i2, j1, j2 in group:
@@ -72,7 +74,8 @@ def _hunks(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
 
 
 def _header(group: Sequence[_Opcode], offset: int) -> str:
-    (_, i1, _, j1, _), (_, _, i2, _, j2) = group[0], group[-1]
+    (_, i1, _, j1, _) = group[0]
+    (_, _, i2, _, j2) = group[-1]
     return f"@@ -{_range(i1, i2, offset)} +{_range(j1, j2, offset)} @@\n"
 
 

@@ -18,7 +18,8 @@ from nyl.project.resources import ProjectIdentity
 VERSION = 1
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _COMMIT = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
-_CARRIED, _PUBLICATION = "@carried/", "@publication/"
+_CARRIED = "@carried/"
+_PUBLICATION = "@publication/"
 _STATE_FIELD = "state"
 """The stored name of `IndexOwner.place`."""
 
@@ -124,8 +125,10 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
             f"it has version {version!r}, but only version {VERSION} is supported",
             "use the nyl version that wrote the index",
         )
-    publication, source = fields.inner("publication"), fields.inner("source")
-    owner, project = fields.optional("owner"), fields.optional("project")
+    publication = fields.inner("publication")
+    source = fields.inner("source")
+    owner = fields.optional("owner")
+    project = fields.optional("project")
     return Index(
         target=fields.text("target"),
         cluster=fields.text("cluster"),

@@ -143,7 +143,8 @@ def _number(text: str) -> Any:
         return int(text)
     # Underscores are ignored unless the number starts with a dot.
     digits = text.replace("_", "") if text[0] != "." else text
-    integer, parsed = _INTEGER.fullmatch(digits), _FLOAT.fullmatch(digits)
+    integer = _INTEGER.fullmatch(digits)
+    parsed = _FLOAT.fullmatch(digits)
     if (integer or parsed) and len(digits) > _MAX_DIGITS:
         raise ScalarRefused(f"a number of {len(digits)} characters is too long")
     if integer:
@@ -193,7 +194,8 @@ def _binary(text: str) -> str:
 
 def _objects(value: Any, location: Location) -> Iterator[dict[str, Any]]:
     _check(value, location)
-    kind, items = value["kind"], value.get("items")
+    kind = value["kind"]
+    items = value.get("items")
     is_list = kind == "List" and value["apiVersion"] == "v1"
     if not (is_list or (kind.endswith("List") and isinstance(items, list))):
         yield value

@@ -247,16 +247,15 @@ def catalog_deletion_command(catalog: TreeApplication) -> str:
         "[{op: test, path: /operation, value: null}, {op: add, path: /spec/syncPolicy, value: {}}, "
         "{op: add, path: /metadata/finalizers, value: []}]"
     )
-    kubectl, name = f"kubectl -n {catalog.namespace}", f"application {catalog.name}"
+    kubectl = f"kubectl -n {catalog.namespace}"
+    name = f"application {catalog.name}"
     return f"{kubectl} patch {name} --type json -p '{patch}' && {kubectl} delete {name}"
 
 
 def _application(value: Mapping[str, Any], file: str, prefix: str) -> TreeApplication:
-    metadata, source, policy = (
-        _mapping(value, "metadata"),
-        application_source(value),
-        _mapping(value, "spec", "syncPolicy"),
-    )
+    metadata = _mapping(value, "metadata")
+    source = application_source(value)
+    policy = _mapping(value, "spec", "syncPolicy")
     destination = _mapping(value, "spec", "destination")
     return TreeApplication(
         namespace=str(metadata.get("namespace")),

@@ -142,7 +142,8 @@ class PublishedFolder:
         return f"{self.place.prefix}/{path}" if self.place.prefix else path
 
     def _listing(self) -> TreeListing:
-        prefix, reader = self.place.prefix, self._reader
+        prefix = self.place.prefix
+        reader = self._reader
         if self.commit is None:
             return _NO_FILES
         if not prefix:
@@ -240,7 +241,8 @@ def push_tree_changes(
 
 def publication_message(tree: RenderedTree, changes: TreeChanges, version: str) -> str:
     """Build the commit message for a publication."""
-    target, source = tree.target.name, tree.commit or "none"
+    target = tree.target.name
+    source = tree.commit or "none"
     counts = {
         "added": len(changes.added),
         "changed": len(changes.changed),

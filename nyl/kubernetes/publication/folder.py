@@ -96,7 +96,8 @@ class OutputTree:
                 self._reject_nested(path, tree)
         indexed = existing.index.paths if existing.index else set()
         digests = self._folder.digests(tree.files.keys() | indexed, existing.files)
-        owner, present = existing.index.owner if existing.index else None, ExistingFiles(existing.files, digests)
+        owner = existing.index.owner if existing.index else None
+        present = ExistingFiles(existing.files, digests)
         update = tree_update(tree, existing.index, present, str(self._folder.path), owner, self._folder.read_many)
         if existing.index is not None:
             self._check_index(existing.index)
@@ -108,7 +109,8 @@ class OutputTree:
             raise foreign_tree(str(self._folder.path / path.removesuffix(f"/{INDEX_PATH}")), nested.target, tree.target)
 
     def _apply(self, tree: RenderedTree, update: TreeUpdate, existing: _ExistingTree) -> None:
-        folder, changes = self._folder, update.changes
+        folder = self._folder
+        changes = update.changes
         if existing.pending and existing.index is not None:
             # Save the recovered index before the pending index is overwritten.
             folder.write(INDEX_PATH, encode(existing.index))
@@ -185,7 +187,8 @@ class OutputFolder:
 
     def write(self, path: str, content: bytes) -> None:
         """Write a file atomically."""
-        staged, target = f"{self.path}/{_STAGED}", f"{self.path}/{path}"
+        staged = f"{self.path}/{_STAGED}"
+        target = f"{self.path}/{path}"
         with _translate_errors(self.path):
             _create_file(staged, content)
             try:

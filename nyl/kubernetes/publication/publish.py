@@ -86,7 +86,8 @@ def update_warnings(
     other_users: OtherUsers = no_other_users,
 ) -> list[Diagnostic]:
     """Return the warnings about what Argo CD will do with an update."""
-    changes, new = update.changes, TreeFiles.rendered(tree)
+    changes = update.changes
+    new = TreeFiles.rendered(tree)
     if changes.is_empty:
         return []
     is_central = bool(declarations.argocd_instances)
@@ -199,7 +200,9 @@ def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declaration
 def _message(withdrawal: Withdrawal, target: str) -> str:
     count = len(withdrawal.removed)
     if withdrawal.index is None:
-        headline, body = f"nyl: remove the tree of {target}", f"{counted(count, 'file')} removed"
+        headline = f"nyl: remove the tree of {target}"
+        body = f"{counted(count, 'file')} removed"
     else:
-        headline, body = f"nyl: remove the Applications of {target}", f"{counted(count, 'Application')} removed"
+        headline = f"nyl: remove the Applications of {target}"
+        body = f"{counted(count, 'Application')} removed"
     return with_trailers([headline, "", body], {"Nyl-Target": target, "Nyl-Version": nyl.__version__})

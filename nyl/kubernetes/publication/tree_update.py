@@ -74,7 +74,8 @@ def tree_update(
     target = tree.target
     if found is not None and found.target != target.name:
         raise foreign_tree(place, found.target, target)
-    owned, new = found.files if found else {}, TreeFiles.rendered(tree)
+    owned = found.files if found else {}
+    new = TreeFiles.rendered(tree)
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
     outliving = outliving_files(old, new)
     kept = {path: digest for path, digest in (found.kept if found else {}).items() if path in present.digests}
@@ -147,7 +148,8 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
     """Yield an error for each unreadable declaration that may be the source of manifests about to be removed."""
     if not removed:
         return
-    before, after = _source_files(index.inputs), _source_files(tree.inputs)
+    before = _source_files(index.inputs)
+    after = _source_files(tree.inputs)
     lost = before.keys() - after.keys()
     changed = {path for path, digest in before.items() if after.get(path) != digest}
     # Names are compared too, because the same commit may have moved the file.
@@ -155,7 +157,8 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
     directories = {part for path in removed for part in path.split("/")[:-1]}
 
     def may_be_source(item: Unreadable) -> bool:
-        file, has_kind = item.location.file, not _KINDS.isdisjoint(item.kinds)
+        file = item.location.file
+        has_kind = not _KINDS.isdisjoint(item.kinds)
         if item.is_opaque:
             return any(map(item.covers, lost)) or (item.cause is Cause.LFS and posixpath.basename(file) in lost_names)
         if item.cause is Cause.ENVELOPE:

@@ -217,7 +217,8 @@ class CompiledContents:
 
     @staticmethod
     def _read_release(source: ReleaseBytes, paths: Collection[str]) -> dict[str, bytes]:
-        data, offset = source.read(), 0
+        data = source.read()
+        offset = 0
         ranges = {}
         for path, size in zip(source.release.files, source.release.sizes, strict=True):
             ranges[f"{source.folder}/{path}"] = (offset, offset + size)
@@ -399,7 +400,8 @@ def _catalog_objects(
 
 def _catalog_context(plan: TargetPlan) -> CatalogContext:
     """Build the catalog context. Raises NYL-REPOSITORY-UNKNOWN if the publication has no URL."""
-    target, declarations = plan.target, plan.session.declarations
+    target = plan.target
+    declarations = plan.session.declarations
     return CatalogContext(
         target=target.target,
         cluster=target.cluster,
@@ -446,7 +448,8 @@ def _builders(
 def _application(
     context: CatalogContext, names: ApplicationNames, release: GroupRelease, override: Mapping[str, Any]
 ) -> Manifest:
-    group, document = release.group, release.document
+    group = release.group
+    document = release.document
     manifest = application(context, group, document, names.of(group, document), release.destination or "")
     return with_matching_diff(customized(manifest, override, group, document.location))
 

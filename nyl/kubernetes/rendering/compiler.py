@@ -36,7 +36,8 @@ def compile_target(
 
 def compile_plan(plan: TargetPlan, inputs: ResolvedInputs) -> RenderedTree:
     """Like `compile_target`, with inputs that are already resolved."""
-    session, target = plan.session, plan.target
+    session = plan.session
+    target = plan.target
     with collector_paused():
         jobs = release_jobs(plan, inputs)
         releases = counted(len(jobs), "Release")

@@ -221,7 +221,8 @@ class ReleaseCache:
 
     def keep(self, job: ReleaseJob, fresh: FreshRelease) -> None:
         """Add a rendered Release. Writes are batched."""
-        release, tree = fresh.release, job.source.tree
+        release = fresh.release
+        tree = job.source.tree
         identities = {path: entry.oid for path in release.sources if (entry := tree.entry(path)) is not None}
         listings = {folder: self._listing(tree, folder) for folder in sorted(release.folders)}
         self._records[job.key] = CachedRelease(release, identities, listings, self._helm if fresh.uses_helm else "")
@@ -233,7 +234,8 @@ class ReleaseCache:
         """Write the pending Releases."""
         self._body_table.put_many(self._bodies)
         self._record_table.put_many(self._records)
-        self._records, self._bodies = {}, {}
+        self._records = {}
+        self._bodies = {}
 
     def _is_valid(self, record: CachedRelease, job: ReleaseJob) -> bool:
         tree = job.source.tree

@@ -64,7 +64,8 @@ class TargetPlan(Struct, frozen=True, dict=True):
         """The context for resolving the target's bindings."""
         session = self.session
         own_url = own_place(session.repository)
-        repositories, folders = session.declarations.repositories, frozenset(self.folders.values())
+        repositories = session.declarations.repositories
+        folders = frozenset(self.folders.values())
         return BindingContext.within(session.project, self.target.target, repositories, folders, own_url)
 
     def inputs(self, open_state: Callable[[], PublicationState], units: UnitValues | None = None) -> ResolvedInputs:
@@ -75,7 +76,8 @@ class TargetPlan(Struct, frozen=True, dict=True):
 
     def sources(self) -> dict[str, str]:
         """Return the digests of the project files that configure the target."""
-        declarations, target = self.session.declarations, self.target
+        declarations = self.session.declarations
+        target = self.target
         locations = [target.target.location, target.cluster.location, target.argocd.location]
         for group in self.groups.values():
             locations.append(group.location)
@@ -143,7 +145,8 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
 
 def input_sources(session: RenderSession, open_state: Callable[[], PublicationState]) -> InputSources:
     """Return the session's input sources. `open_state` is called only if a binding needs it."""
-    tree, vendor = session.tree, session.vendor_folder
+    tree = session.tree
+    vendor = session.vendor_folder
     return ProjectSources(tree, session.git_files, session.carry_files, open_state, session.artifacts, vendor)
 
 

@@ -182,7 +182,8 @@ def _read(path: Path) -> bytes | None:
         content = path.read_bytes()
     except OSError:
         return None
-    digest, data = content[:_DIGEST_LENGTH], content[_DIGEST_LENGTH + 1 :]
+    digest = content[:_DIGEST_LENGTH]
+    data = content[_DIGEST_LENGTH + 1 :]
     return data if hashlib.sha256(data).hexdigest().encode() == digest else None
 
 

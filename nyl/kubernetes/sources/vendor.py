@@ -33,7 +33,10 @@ _ATTRIBUTES = "* -text -diff -filter\n"
 """The snapshot's `.gitattributes`. Newline conversion and LFS filters would invalidate the digests."""
 _IGNORE = "!*\n"
 """The snapshot's `.gitignore`, which overrides the project's ignore patterns."""
-_SYMLINK, _SUBMODULE, _EXECUTABLE, _REGULAR = "120000", "160000", "100755", "100644"
+_SYMLINK = "120000"
+_SUBMODULE = "160000"
+_EXECUTABLE = "100755"
+_REGULAR = "100644"
 
 
 class Snapshot(Struct, frozen=True):
@@ -214,7 +217,8 @@ def decoded(data: bytes, path: str) -> dict[str, str]:
     """Decode the index. Raises NYL-VENDOR-CORRUPT."""
     try:
         document: Any = json.loads(data)
-        version, files = document["version"], document["files"]
+        version = document["version"]
+        files = document["files"]
     except (ValueError, KeyError, TypeError):
         raise _corrupt(path, "it is not a valid vendor index") from None
     if version != VERSION:

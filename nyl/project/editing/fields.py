@@ -67,7 +67,8 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
         if entry is None:
             return _insert(text, node, path[depth:], value)
         key, node = entry
-    start, end = node.start_mark.index, _content_end(text, node)
+    start = node.start_mark.index
+    end = _content_end(text, node)
     if isinstance(value, str):
         quote = node.style if node.style in ("'", '"') else ""
         return f"{text[:start]}{quote}{value}{quote}{text[end:]}"
@@ -75,7 +76,8 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
         indent = _indent(text, key.start_mark.index)
         items = "".join(f"{indent}{_STEP}{line}\n" for line in _list_lines(text, node, end, value))
         return f"{text[:start]}[\n{items}{indent}]{text[end:]}"
-    start, end = text.rfind("-", 0, node.value[0].start_mark.index), _line_end(text, end)
+    start = text.rfind("-", 0, node.value[0].start_mark.index)
+    end = _line_end(text, end)
     return text[:start] + f"\n{_indent(text, start)}".join(_list_lines(text, node, end, value)) + text[end:]
 
 
@@ -99,7 +101,8 @@ def _list_lines(text: str, sequence: Any, end: int, items: Sequence[str]) -> Ite
     """Yield one line per item, with the comments above and beside it. A removed item loses the comment beside it."""
     above: dict[str | None, list[str]] = defaultdict(list)
     beside: dict[str, str] = {}
-    position, previous = sequence.start_mark.index, None
+    position = sequence.start_mark.index
+    previous = None
     for node in (*sequence.value, None):
         for comment in _COMMENT.finditer(text, position, node.start_mark.index if node else end):
             if previous is not None and "\n" not in text[position : comment.start()]:
@@ -107,7 +110,8 @@ def _list_lines(text: str, sequence: Any, end: int, items: Sequence[str]) -> Ite
             else:
                 above[node.value if node else None].append(comment[0].strip())
         if node:
-            position, previous = node.end_mark.index, node.value
+            position = node.end_mark.index
+            previous = node.value
     for item in sorted({*items, *(node.value for node in sequence.value)}):
         yield from above[item]
         if item in items:

@@ -82,7 +82,8 @@ def build_groups(found: Iterable[tuple[_Document, Location]]) -> dict[str, Envir
     """Build EnvironmentGroups by name."""
     result = {}
     for document, location in found:
-        name, spec = document["metadata"]["name"], document["spec"]
+        name = document["metadata"]["name"]
+        spec = document["spec"]
         labels = spec["environmentSelector"].get("matchLabels", {})
         result[name] = EnvironmentGroup(name, labels, spec.get("defaults", {}), location)
     return result
@@ -98,7 +99,8 @@ def build_environments(
     result = {}
     for document, location in found:
         metadata = document["metadata"]
-        name, labels = metadata["name"], metadata.get("labels", {})
+        name = metadata["name"]
+        labels = metadata.get("labels", {})
         spec = merged_spec(document.get("spec", {}), name, labels, groups.values(), problems)
         try:
             result[name] = _environment(name, labels, spec, location, repositories)
@@ -112,8 +114,10 @@ def build_templates(found: Iterable[tuple[_Document, Location]]) -> dict[str, En
     """Build EnvironmentTemplates by name."""
     result = {}
     for document, location in found:
-        metadata, spec = document["metadata"], dict(document["spec"])
-        name, ttl = metadata["name"], parse_duration(spec.pop("ttl"))
+        metadata = document["metadata"]
+        spec = dict(document["spec"])
+        name = metadata["name"]
+        ttl = parse_duration(spec.pop("ttl"))
         result[name] = EnvironmentTemplate(name, metadata.get("labels", {}), spec, ttl, location)
     return result
 
@@ -201,7 +205,8 @@ def build_promotion_paths(found: Iterable[tuple[Mapping[str, Any], Location]]) -
     """Build PromotionPaths by name."""
     result = {}
     for document, location in found:
-        name, spec = document["metadata"]["name"], document["spec"]
+        name = document["metadata"]["name"]
+        spec = document["spec"]
         result[name] = PromotionPath(
             name=name,
             from_environment=spec["from"]["environment"],
@@ -218,7 +223,8 @@ def build_policies(found: Iterable[tuple[Mapping[str, Any], Location]]) -> dict[
     """Build Policies by name."""
     result = {}
     for document, location in found:
-        name, spec = document["metadata"]["name"], document["spec"]
+        name = document["metadata"]["name"]
+        spec = document["spec"]
         result[name] = Policy(
             name=name,
             spec=spec,
@@ -259,7 +265,8 @@ def _environment(
     location: Location,
     repositories: Mapping[str, GitRepository],
 ) -> Environment:
-    source, admission = spec.get("source", {}), spec.get("admission", {})
+    source = spec.get("source", {})
+    admission = spec.get("admission", {})
     protected = spec.get("protectedRefs")
     if "revision" in source:
         _ref(source["revision"], "source.revision", location)
@@ -390,7 +397,8 @@ def _json_equal(one: Any, other: Any) -> bool:
 
 
 def _conflict_error(environment: str, conflict: _Conflict) -> NylError:
-    one, other = conflict.one, conflict.other
+    one = conflict.one
+    other = conflict.other
     return NylError(
         Code.GROUP_CONFLICT,
         f"{other.location}: EnvironmentGroups {one.name} ({one.location}) and {other.name} set conflicting "

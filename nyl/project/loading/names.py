@@ -55,7 +55,8 @@ def _envelope(document: RawDocument, file: str) -> Any:
 def _resource_files(repository: Repository, cwd: Path) -> list[Path]:
     if repository.root is None:
         return []
-    root, here = repository.root.resolve(), cwd.resolve()
+    root = repository.root.resolve()
+    here = cwd.resolve()
     ancestors = [directory for directory in (here, *here.parents) if directory.is_relative_to(root)]
     project = next((directory for directory in ancestors if (directory / FILE_NAME).is_file()), None)
     if project is None:

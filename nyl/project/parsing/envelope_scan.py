@@ -37,14 +37,17 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
         versions, kinds = _envelope(document)
         if _is_mistyped(document):
             kinds = tuple(kind for kind in kinds if kind.lower() in _built_in_kinds())
-            cause, (problem, fix) = Cause.ENVELOPE, _diagnose(document)
+            cause = Cause.ENVELOPE
+            (problem, fix) = _diagnose(document)
         elif not kinds:
             continue
         elif _is_well_formed(document):
-            cause, problem = Cause.DRIVER, f"no driver is installed for kind {kinds[0]} of {versions[0]}"
+            cause = Cause.DRIVER
+            problem = f"no driver is installed for kind {kinds[0]} of {versions[0]}"
             fix = "install the driver's package, or correct `apiVersion`"
         else:
-            cause, (problem, fix) = Cause.DRIVER, _diagnose(document)
+            cause = Cause.DRIVER
+            (problem, fix) = _diagnose(document)
         location = Location(file, document.first_line())
         yield Unreadable(cause, location, problem, fix, versions, kinds, *_names_and_labels(document))
 
@@ -164,7 +167,8 @@ def _diagnose(document: RawDocument) -> tuple[str, str]:
 
 def _names_and_labels(document: RawDocument) -> tuple[tuple[str, ...], Mapping[str, str] | None]:
     listed = (name for items in _MOVED_FROM_LIST.findall(document.text) for name in re.findall(r"\w[\w-]*", items))
-    metadata, previous = _metadata(document), (*_values(document, "movedFrom"), *listed)
+    metadata = _metadata(document)
+    previous = (*_values(document, "movedFrom"), *listed)
     if "name" not in metadata:
         return (*(name for name in _values(document, "name") if name != "{{"), *previous), None
     labels = metadata.get("labels", {})

@@ -101,7 +101,9 @@ class RawDocument(Struct, frozen=True):
 def split_documents(text: str) -> list[RawDocument]:
     """Split a file into documents, skipping those that contain only comments."""
     documents = []
-    start, line, index = 0, 1, 0
+    start = 0
+    line = 1
+    index = 0
     for separator in [*_SEPARATOR.finditer(text), None]:
         end = separator.start() if separator else len(text)
         body = text[start:end]
@@ -143,7 +145,8 @@ def split_unit(document: RawDocument, file: str) -> UnitText:
     end = next((number for _, number in keys if number > start), len(lines))
     envelope = [*lines[:start], *[""] * (end - start), *lines[end:]]
     _check_literal(envelope, document, file)
-    spec, header = "\n".join(lines[start:end]), "\n".join(lines[:start])
+    spec = "\n".join(lines[start:end])
+    header = "\n".join(lines[:start])
     if "&" in header and "*" in spec:
         spec = _inline_aliases(spec, header)
     return UnitText("\n".join(envelope), spec, document.line + start)
@@ -211,7 +214,8 @@ def _split_flow(document: RawDocument, file: str) -> UnitText:
     root = yaml.compose(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     for key, value in root.value if isinstance(root, yaml.MappingNode) else ():
         if key.value == "spec":
-            begin, end = value.start_mark.index, value.end_mark.index
+            begin = value.start_mark.index
+            end = value.end_mark.index
             blanked = "null" + "\n" * text.count("\n", begin, end)
             envelope = text[:begin] + blanked + text[end:]
             _check_literal(envelope.split("\n"), document, file)
@@ -248,7 +252,8 @@ def _inline_aliases(spec: str, envelope: str) -> str:
 
 def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     masked = _EXPRESSION.sub(_mask_expression, _STATEMENT.sub(_mask_statement, text))
-    parts, position = [], 0
+    parts = []
+    position = 0
     for span in scan_spans(masked):
         if span.kind == kind or (span.kind, kind) == ("block", "comment"):  # a block's header may have a comment
             first_line = text[span.start : span.end].partition("\n")[0]

@@ -191,7 +191,8 @@ class _Converter:
         if len(dumps(schema)) < _SHARED_SIZE:
             return schema
         stem = "".join(filter(str.isalnum, name.encode("ascii", "ignore").decode())) or "field"
-        key, number = stem, 1
+        key = stem
+        number = 1
         while self.definitions.setdefault(key, schema) != schema:
             number += 1
             key = f"{stem}{number}"

@@ -104,7 +104,8 @@ def carry_over(files: Mapping[str, bytes], config: bytes) -> tuple[bytes, tuple[
 
 def _settings(workflows: Mapping[str, Any], lost: list[str]) -> dict[str, Any]:
     """Return the settings that differ from the defaults. Values that differ between jobs are added to `lost`."""
-    defaults, jobs = GitHubSettings(), [job for each in workflows.values() for job in _jobs(each) if _steps(job)]
+    defaults = GitHubSettings()
+    jobs = [job for each in workflows.values() for job in _jobs(each) if _steps(job)]
     stages = str(_at(workflows, "nyl-reconcile.yml", "env", "STAGES") or "").splitlines()
     matrix = _at(workflows, "nyl-plan.yml", "jobs", "plan", "strategy", "matrix", "environment")
     schedules = _at(workflows, "nyl-verify.yml", "on", "schedule")
@@ -135,7 +136,8 @@ def secret_variables(files: Mapping[str, bytes], reference: str) -> set[str]:
     `reference` has the form of GITHUB_WORKFLOW_REF, which names the calling workflow even in a called one's job.
     """
     names: set[str] = set()
-    unread, pending = dict(files), [reference]
+    unread = dict(files)
+    pending = [reference]
     while pending:
         path = _WORKFLOW_PATH.search(pending.pop())
         workflow = _load(unread.pop(path[0], b"")) if path else None

@@ -92,7 +92,8 @@ def place_workflows(
             "run `nyl init --github` in a non-bare clone",
         )
     branch = known_default_branch(repository)
-    root, uses = repository.root, action or installed_action() or LOCAL_ACTION
+    root = repository.root
+    uses = action or installed_action() or LOCAL_ACTION
     check_no_symlink(root, _DIRECTORY, _UNLINK)
     check_no_symlink(root, Path(SETUP_ACTION).parent, _UNLINK)
     directory = project.resolve().relative_to(root.resolve()).as_posix()
@@ -234,7 +235,8 @@ def uses_local_action(files: Mapping[str, bytes]) -> bool:
 
 def _missing_action(root: Path, workflows: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return the local action's files if a new or existing workflow uses it and it does not exist yet."""
-    new, existing = uses_local_action(workflows), uses_local_action(github_files(root))
+    new = uses_local_action(workflows)
+    existing = uses_local_action(github_files(root))
     if not (new or existing):
         return {}
     name = Path(LOCAL_ACTION)

@@ -72,7 +72,8 @@ def lacks_tool(files: Mapping[str, str], tool: str) -> bool:
     A self-hosted runner or a container may have any tool, and a script or an unknown action may install it.
     """
     workflows = "\n".join(text for path, text in files.items() if path.startswith(".github/workflows/nyl-"))
-    runners, steps = _values(workflows, "runs-on"), _values(files.get(SETUP_ACTION, ""), "uses|run")
+    runners = _values(workflows, "runs-on")
+    steps = _values(files.get(SETUP_ACTION, ""), "uses|run")
     if not runners or not steps or _values(workflows, "container"):
         return False
     if any(runner not in _HOSTED_RUNNERS or tool in _HOSTED_RUNNERS[runner] for runner in runners):
@@ -111,7 +112,8 @@ def _needs(unit: RenderedUnit, project: Project, read: ReadFile) -> Iterator[tup
 
 def _installation(files: Mapping[str, str], tool: str, version: str) -> str | None:
     """Return the edit that installs a tool, or None if the jobs may have it."""
-    step, version_input = f"the `setup-{tool.lower()}` step", VERSION_INPUTS.get(tool)
+    step = f"the `setup-{tool.lower()}` step"
+    version_input = VERSION_INPUTS.get(tool)
     if version_input is None:
         return f"add a step that installs {tool} to that file" if lacks_tool(files, tool) else None
     if lacks_tool(files, tool):

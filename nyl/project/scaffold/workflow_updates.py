@@ -89,7 +89,8 @@ def plan_update(
     """Return the changes without making them. Raises NYL-FILE-EXISTS, NYL-PATH-REFUSED and `usage_of`'s errors."""
     root = repository.root or repository.git_dir
     existing = {path: content for path in WORKFLOWS if (content := _read(root, path)) is not None}
-    previous, directory = generation_options(existing), project.folder or "."
+    previous = generation_options(existing)
+    directory = project.folder or "."
     is_foreign = previous.is_for_another_project(root, directory)
 
     config = (root / project.config.file).read_bytes()
@@ -105,7 +106,8 @@ def plan_update(
     # The workflows must match the action's version. If an older nyl replaces Dependabot's pin, that is a downgrade.
     may_downgrade = moved.pop(nyl_action, None) is not None and action is None and uses != previous.action
     for path in WORKFLOWS:
-        old, new = existing.get(path), workflows.get(path)
+        old = existing.get(path)
+        new = workflows.get(path)
         new = new and with_pins(new, _kept_pins(old, moved))
         if _differs(path, old, new):
             needs_review = old is not None and (is_foreign or may_downgrade or not is_unedited(old))
@@ -131,7 +133,8 @@ def apply_update(root: Path, update: Update) -> None:
 
 def retired_pins(root: Path) -> Iterator[str]:
     """Yield the current pin of each Node 20 action that the setup action still uses."""
-    text, template = github_files(root).get(SETUP_ACTION, b"").decode(errors="replace"), setup_action(None, ())
+    text = github_files(root).get(SETUP_ACTION, b"").decode(errors="replace")
+    template = setup_action(None, ())
     for pin in _RETIRED:
         if re.search(rf"^[^#\n]*{pin}", text, re.MULTILINE):
             yield from re.findall(rf"{pin.partition('@')[0]}@.*", template)
@@ -147,7 +150,8 @@ def _kept_action(previous: str | None) -> str:
 
 def _kept_pins(old: bytes | None, moved: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
     """Return a workflow's pins for the `moved` actions. If it does not use one yet, it follows the other workflows."""
-    used, own = pins(old or b""), moved_pins(old or b"")
+    used = pins(old or b"")
+    own = moved_pins(old or b"")
     return {name: own.get(name, pin) for name, pin in moved.items() if name in own or name not in used}
 
 
@@ -161,7 +165,8 @@ def _local_action_changes(root: Path, *, is_used: bool) -> Iterator[FileChange]:
     existing = _read(root, definition) or b""
     files[definition] = with_pins(files[definition], moved_pins(existing))
     for path in dict.fromkeys([*files, *wheels]):
-        old, new = _read(root, path), files.get(path) if is_used else None
+        old = _read(root, path)
+        new = files.get(path) if is_used else None
         if _differs(path, old, new):
             is_replaceable = old is None or (has_header(existing) if path in wheels else is_unedited(old))
             yield FileChange(path, old, new, not is_replaceable)

@@ -25,7 +25,9 @@ from nyl.project.units import REFERENCE_KEYS
 
 PLACEHOLDERS = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
 
-_PRINT, _CAPTURE, _CONVERT = "nyl print", "nyl capture", "nyl convert"
+_PRINT = "nyl print"
+_CAPTURE = "nyl capture"
+_CONVERT = "nyl convert"
 _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
 _FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
 _YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
@@ -161,7 +163,9 @@ class Insertion:
         return line
 
     def _insert(self) -> str:
-        draft, parts, position = self._draft, [], 0
+        draft = self._draft
+        parts = []
+        position = 0
         last = draft.rfind(PLACEHOLDER)
         for span in scan_spans(draft):
             if span.start > last:
@@ -197,7 +201,8 @@ class Insertion:
         return value.text
 
     def _quoted(self, source: str, values: list[Printed]) -> str:
-        text, literal = self._fill(source), _scalar(f"- {source}")
+        text = self._fill(source)
+        literal = _scalar(f"- {source}")
         if literal is not None and all(value.origin is not TextOrigin.YAML for value in values):
             intended = self._fill(literal)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
@@ -298,7 +303,8 @@ class Insertion:
                     is_valid = may_be_yaml and _prints_as_yaml(part)
                     fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"
                     if isinstance(part, dict) and not REFERENCE_KEYS.isdisjoint(part):
-                        reason, fix = "a reference is inserted into a string", _REFERENCE_FIX
+                        reason = "a reference is inserted into a string"
+                        fix = _REFERENCE_FIX
                     self.problems.append(ValueProblem(line, reason, fix, is_error=not is_valid))
 
     def _fill(self, source: str) -> str:

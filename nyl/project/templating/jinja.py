@@ -32,12 +32,15 @@ _PIECE = re.compile(
     rf"|\{{%(?![-+])\s*(?P<word>for|endfor|if|elif|else|endif)\b{_CONTENT}(?<![-+])%\}}"
 )
 _TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
-_OPENING, _CLOSING = frozenset({"for", "if"}), frozenset({"endfor", "endif"})
+_OPENING = frozenset({"for", "if"})
+_CLOSING = frozenset({"endfor", "endif"})
 
-_OPEN, _CLOSE = "\ue000", "\ue001"
+_OPEN = "\ue000"
+_CLOSE = "\ue001"
 _MARK = re.compile(f"{_OPEN}(\\d+){_CLOSE}")
 _FILE = "<spec>"
-_SHELL_LENGTH, _HIDDEN_SHELL_LENGTH = "${#", "${\0#"
+_SHELL_LENGTH = "${#"
+_HIDDEN_SHELL_LENGTH = "${\0#"
 RAW_HINT = "to keep `{{`, `{%` or `{#` as literal text, wrap it in `{% raw %}...{% endraw %}`"
 _FORBIDDEN = (nodes.Include, nodes.Import, nodes.FromImport, nodes.Extends, nodes.Block)
 
@@ -149,10 +152,12 @@ class TemplateEngine:
             marked = self._run(self._compile(text, marked=True), context)
         except TemplateFailed:
             return []
-        lines, last = [], 1
+        lines = []
+        last = 1
         for line in marked.split("\n"):
             marks = _MARK.findall(line)
-            before, last = last, int(marks[-1]) if marks else last
+            before = last
+            last = int(marks[-1]) if marks else last
             lines.append(int(marks[0]) if line.startswith(_OPEN) else last if marks else before)
         return lines
 
@@ -337,7 +342,8 @@ class _Undefined(StrictUndefined):
 
     @property
     def _undefined_message(self) -> str:
-        parent, name = self._undefined_obj, self._undefined_name
+        parent = self._undefined_obj
+        name = self._undefined_name
         if self._undefined_hint or not isinstance(parent, Mapping) or not isinstance(name, str):
             return str(super()._undefined_message)
         suggestion = nearest(name, (key for key in parent if isinstance(key, str)))

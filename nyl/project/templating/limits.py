@@ -45,7 +45,8 @@ _SAFE_GLOBALS = ("range", "dict", "namespace", "joiner", "cycler")
 _UNSTABLE_FILTERS = ("random", "pprint")
 _MARKUP_FILTERS = ("urlize", "xmlattr")
 # Internal filters. The space in their names keeps templates from calling them with `|`.
-_STEP, _WEIGHED = "nyl step", "nyl weighed"
+_STEP = "nyl step"
+_WEIGHED = "nyl weighed"
 _CHARACTERS_PER_STEP = 1_024
 _MAX_ALLOCATED = 512 * 1024 * 1024
 
@@ -146,7 +147,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             raise TemplateLimitExceeded(f"rendering computes more than {_MAX_ALLOCATED >> 20} MiB of values")
 
     def _concatenate(self, parts: Iterable[str]) -> str:
-        chunks, size = [], 0
+        chunks = []
+        size = 0
         for part in parts:
             size += len(part)
             if size > self._text_limit:
@@ -364,7 +366,9 @@ def _wordwrap_size(text: str, args: list[Any]) -> int:
 
 
 def _tojson_size(value: Any, args: list[Any]) -> int:
-    depth, lines, level = 0, 0, [value]
+    depth = 0
+    lines = 0
+    level = [value]
     while level:
         depth += 1
         lines += len(level)

@@ -21,7 +21,8 @@ def report_problems(
     problems: Iterable[ValueProblem], start: Location, environment: str | None = None, unit: str | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings for a template that begins at `start`. Raises its errors as NYL-TEMPLATE-INVALID."""
-    errors, warnings = Problems(), []
+    errors = Problems()
+    warnings = []
     for problem in problems:
         location = Location(start.file, start.line + problem.line - 1)
         message = f"{location}: {problem.reason}."

@@ -229,11 +229,14 @@ def _env_value_errors(spec: Mapping[str, Any], subject: ValidatedResource) -> It
     env = spec.get("env", {})
     for name in env.get("values", ()):
         if name in REFERENCE_KEYS:
-            problem, fix = "has no variable name", f"write one reference per variable: `NAME: {{{name}: ...}}`"
+            problem = "has no variable name"
+            fix = f"write one reference per variable: `NAME: {{{name}: ...}}`"
         elif name in _SET_BY_NYL or (name == "NYL_ATTESTATIONS" and spec.get("attestations")):
-            problem, fix = "is set by nyl", "use another variable name"
+            problem = "is set by nyl"
+            fix = "use another variable name"
         elif name in env.get("secrets", ()):
-            problem, fix = f"conflicts with `spec.env.secrets.{name}`", "remove one of the two entries"
+            problem = f"conflicts with `spec.env.secrets.{name}`"
+            fix = "remove one of the two entries"
         else:
             continue
         yield subject.error(join("/env/values", name), f"`spec.env.values.{name}` {problem}.", fix)

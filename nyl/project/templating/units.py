@@ -73,7 +73,9 @@ def render_units(
     if names is not None:
         documents = {name: document for name, document in documents.items() if name in names}
     specs = _cached_specs(environment, documents.values(), kinds, texts, cache, problems)
-    units, empty, disabled = {}, set(), set()
+    units = {}
+    empty = set()
+    disabled = set()
     warnings: list[Diagnostic] = []
     for name, document in documents.items():
         if name not in specs:

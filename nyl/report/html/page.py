@@ -153,7 +153,8 @@ _RANKS = {status: rank for rank, status in enumerate(_TONES)}
 def html_text(report: Report, adapt_fix: Callable[[str], str] = str) -> str:
     """Render the page. `adapt_fix` rewrites the suggested commands, for example to add --local."""
     sections = promotion_order(quieted(report).environments)
-    items, rows = _attention_items(report, sections), _status_matrix(sections)
+    items = _attention_items(report, sections)
+    rows = _status_matrix(sections)
     assets = files("nyl.report.html") / "templates"
     template = _templates().get_template("page.html")
     return template.render(
@@ -182,12 +183,14 @@ def promotion_order(sections: Iterable[EnvironmentReport]) -> list[EnvironmentRe
 
 def environment_graph(sections: Sequence[EnvironmentReport]) -> Graph:
     """Place each unit to the right of its producers, ordered by their rows to reduce crossings."""
-    edges, producers = defaultdict[tuple[str, str], list[int]](list), defaultdict[str, set[str]](set)
+    edges = defaultdict[tuple[str, str], list[int]](list)
+    producers = defaultdict[str, set[str]](set)
     for index, section in enumerate(sections):
         for edge in section.graph.edges if section.graph else ():
             edges[edge.producer, edge.consumer].append(index)
             producers[edge.consumer].add(edge.producer)
-    depths, nodes = _depths(producers), dict[str, Node]()
+    depths = _depths(producers)
+    nodes = dict[str, Node]()
     feeds_next_column = {start for start, end in edges if depths[end] == depths[start] + 1}
 
     def position(name: str) -> tuple[float, bool, str]:
@@ -210,8 +213,10 @@ def _attention_items(report: Report, sections: Iterable[EnvironmentReport]) -> l
 
 
 def _diagnostic_item(diagnostic: Diagnostic, environment: str) -> Item:
-    code, unit = diagnostic.code, diagnostic.unit or ""
-    documented, names = _catalog()[code.value], {"ENV": environment, "UNIT": unit}
+    code = diagnostic.code
+    unit = diagnostic.unit or ""
+    documented = _catalog()[code.value]
+    names = {"ENV": environment, "UNIT": unit}
     remedy = re.sub(r"\b(ENV|UNIT)\b", lambda match: names[match[0]] or match[0], documented["remedy"])
     fix = Sentence(*_with_commands(remedy), " For the full message, run ", command("status", environment))
     status = _diagnostic_status(diagnostic)
@@ -256,7 +261,8 @@ def _tone_of(status: str) -> Tone:
 def _diagnostics(section: EnvironmentReport) -> Iterator[Item]:
     units = {unit.unit: unit for unit in section.units}
     for diagnostic in section.diagnostics:
-        item, unit = _diagnostic_item(diagnostic, section.environment), units.get(diagnostic.unit or "")
+        item = _diagnostic_item(diagnostic, section.environment)
+        unit = units.get(diagnostic.unit or "")
         if unit and diagnostic.code in _UNIT_MESSAGES:
             message = ": ".join(filter(None, (_UNIT_MESSAGES[diagnostic.code], _unit_note(unit))))
             yield replace(item, tone=_tone_of(unit.verdict), label=unit.verdict, message=message)
@@ -278,7 +284,8 @@ def _unit_note(unit: UnitReport) -> str:
 
 
 def _holds(report: Report, section: EnvironmentReport) -> Iterator[Item]:
-    name, holds = section.environment, report.activity.holds if report.activity else {}
+    name = section.environment
+    holds = report.activity.holds if report.activity else {}
     for unit in section.units:
         if unit.stop and unit.stop.excluded_by:
             yield Item(Tone.WARN, "held", name, unit.unit, f"Held by {unit.stop.excluded_by}", END_EXCLUSION)
@@ -307,7 +314,8 @@ def _attestations(
     result = f"--result pass --expect-revision {(section.source or '')[:12]}"
     scope = f"-e {environment}" + (f" --unit {unit}" if unit else "")
     for attestation in attestations:
-        name, external = attestation.name, attestation.external or not unit
+        name = attestation.name
+        external = attestation.external or not unit
         retest = (
             f"`nyl attest {scope} --name {name} {result}`"
             if external
@@ -339,7 +347,8 @@ def _promotions(section: EnvironmentReport) -> Iterator[Item]:
 
 def _remaining_work(section: EnvironmentReport) -> Iterator[Item]:
     """Summarize the waiting units that no diagnostic explains."""
-    name, explained = section.environment, {diagnostic.unit for diagnostic in section.diagnostics}
+    name = section.environment
+    explained = {diagnostic.unit for diagnostic in section.diagnostics}
     reconcile = Sentence("review ", command("plan", name), ", then run ", command("reconcile", name))
     explained.update(unit.unit for unit in section.units if unit.wait is not None)
     explained.update(unit.unit for unit in section.units if unit.cause is Cause.TEARDOWN_NOT_ALLOWED)  # one warning
@@ -377,7 +386,8 @@ def _status_matrix(sections: Sequence[EnvironmentReport]) -> list[Row]:
 
 
 def _row(name: str, units: Sequence[UnitReport | None]) -> Row:
-    present, cells = list(filter(None, units)), list[UnitReport | int]()
+    present = list(filter(None, units))
+    cells = list[UnitReport | int]()
     for exists, group in groupby(units, bool):
         adjacent = list(group)
         cells.extend(filter(None, adjacent) if exists else [len(adjacent)])

@@ -36,7 +36,8 @@ def alarms_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | Non
         for shared in shared_units(group, lambda outcome: (*outcome.changed, *outcome.leaving), _alarm_key):
             if lines := _destructions(shared.unit):
                 bullet = f"\n> - {_name(shared, qualified)}{provisional_label(shared.unit)}: "
-                more, times = len(lines[_SHORT_FORM:]), len(shared.reports)
+                more = len(lines[_SHORT_FORM:])
+                times = len(shared.reports)
                 units.append((bullet, shared))
                 short_forms.append(_bullets(bullet, lines[:_SHORT_FORM]) + (f", **and {more} more**" if more else ""))
                 total += len(lines) * times

@@ -177,23 +177,28 @@ def fit_report(blocks: Sequence[Block], limit: int, notice: Callable[[Counter[Pa
 
 def fit(blocks: Sequence[Block], limit: int) -> Fitted:
     """Allocate space to short forms first, then to full blocks, by rank and then size. Excerpts share the rest."""
-    texts, room = [""] * len(blocks), limit
+    texts = [""] * len(blocks)
+    room = limit
     missing = [0] * len(blocks)
     # Reserve the short forms, so that one large block cannot displace the names of other units. This is unnecessary if
     # all required blocks fit in full.
     for index in () if _all_fit([block for block in blocks if block.rank <= Rank.CHANGES], limit) else _by_rank(blocks):
-        items, ending = blocks[index].items, blocks[index].ending
+        items = blocks[index].items
+        ending = blocks[index].ending
         shown = _count_fitting(items, room - _cost(ending))
-        texts[index], missing[index] = "".join([*items[:shown], ending]) if shown else "", len(items) - shown
+        texts[index] = "".join([*items[:shown], ending]) if shown else ""
+        missing[index] = len(items) - shown
         room -= _cost(texts[index])
     left_out: Counter[Part] = Counter()
     too_long: list[int] = []
     for index in _by_rank(blocks):
         # The full form replaces the short form and can use its space. Checking `at_least` first avoids rendering a
         # block that cannot fit.
-        block, available = blocks[index], room + _cost(texts[index])
+        block = blocks[index]
+        available = room + _cost(texts[index])
         if block.at_least <= available and block.cost <= available:
-            texts[index], room = block.full, available - block.cost
+            texts[index] = block.full
+            room = available - block.cost
         else:
             block.discard_text()
             left_out[block.tells] += block.times
@@ -203,7 +208,8 @@ def fit(blocks: Sequence[Block], limit: int) -> Fitted:
     for position, index in enumerate(too_long):
         excerpt = blocks[index].excerpt
         if excerpt and (text := excerpt(room // (len(too_long) - position) - len(_SEPARATOR))):
-            texts[index], room = text, room - _cost(text)
+            texts[index] = text
+            room = room - _cost(text)
             left_out[blocks[index].tells] -= blocks[index].times
             left_out[Part.SHORTENED] += 1
     # Unary plus drops the zero counts, so the counter is empty if nothing was omitted.

@@ -88,7 +88,8 @@ def comment_text(report: Report, context: MarkdownContext) -> str:
         return markdown_text(report, context, COMMENT_LIMIT - PREVIEW_HEAD_LIMIT)
     if report.kind is not ReportKind.PLAN or not context.head:
         return markdown_text(report, context)
-    blocks, reserved = existing(_blocks(report, context)), 0
+    blocks = existing(_blocks(report, context))
+    reserved = 0
     while True:
         fitted = fit_report(blocks, COMMENT_LIMIT - 1 - reserved, lambda left: _notice(left, context), _NOTICE)
         texts = zip(blocks, fitted.texts, strict=True)
@@ -112,7 +113,8 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
         return
     report = replace(report, environments=tuple(map(_without_denial_errors, report.environments)))
     parts = [split_by_origin(section) for section in report.environments]
-    outcomes, pending = [own for own, _ in parts], [base for _, base in parts if not base.is_quiet]
+    outcomes = [own for own, _ in parts]
+    pending = [base for _, base in parts if not base.is_quiet]
     is_one = len(outcomes) == 1
     groups = group_environments(outcome for outcome in outcomes if is_one or not outcome.is_quiet)
     yield _head(report, outcomes, pending, context)
@@ -316,7 +318,8 @@ def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], c
         named += " --preview"
     if report.kind is ReportKind.PLAN and context.head and context.base_branch:
         # Merge again, because the job's merge commit may not exist on the remote.
-        head, branch = shlex.quote(context.head), shlex.quote(context.base_branch)
+        head = shlex.quote(context.head)
+        branch = shlex.quote(context.base_branch)
         steps = [f"git fetch origin {branch} {head}", "git switch --detach FETCH_HEAD", f"git merge --no-edit {head}"]
         named += f" --base {branch}"
     elif line := next((section.assumes for section in sections if section.assumes), None):

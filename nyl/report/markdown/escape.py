@@ -83,7 +83,8 @@ def fence(text: str, language: str = "text") -> str:
     if _SIMPLE_LINES.fullmatch(text):
         return "\n".join([f"```{language}", text.strip("\n"), "```"])
     body = "\n".join(_visible(line) for line in plain_lines(text)).strip("\n")
-    backticks, tildes = _longest(_BACKTICKS, body), _longest(_TILDES, body)
+    backticks = _longest(_BACKTICKS, body)
+    tildes = _longest(_TILDES, body)
     # A line of the body could close a fence that is not longer than it. Use the character that needs the shorter fence.
     mark = "`" * max(backticks + 1, 3) if backticks <= tildes else "~" * max(tildes + 1, 3)
     return f"{mark}{language}\n{body}\n{mark}"
@@ -159,7 +160,8 @@ def _words(text: str) -> list[_Token]:
     """Split text into words, merging adjacent code words up to the next punctuation."""
     tokens: list[_Token] = []
     for word in text.split():
-        token, last = _token(word), tokens[-1] if tokens else None
+        token = _token(word)
+        last = tokens[-1] if tokens else None
         if last is not None and not last.is_plain and not token.is_plain and not last.ending:
             tokens[-1] = _Token(f"{last.text} {token.text}", token.ending, False)
         else:

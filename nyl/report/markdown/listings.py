@@ -94,7 +94,8 @@ def _is_routine(unit: UnitReport) -> bool:
 
 
 def _changes_block(rows: Sequence[SharedUnit], kind: ReportKind) -> Block:
-    is_folded, shared = len(rows) > _MAX_ROWS, _share_reasons(rows)
+    is_folded = len(rows) > _MAX_ROWS
+    shared = _share_reasons(rows)
     summary = counts(unit for row in rows for unit in row.reports.values())
     opening = f"<details><summary>{summary}</summary>\n" if is_folded else ""
     return Block(
@@ -167,7 +168,8 @@ def _table(rows: Sequence[SharedUnit], kind: ReportKind) -> str:
     differs = not all(row.is_everywhere for row in rows)
 
     def cells(row: SharedUnit) -> list[str]:
-        unit, where = row.unit, ["all" if row.is_everywhere else code_list(row.reports)] if differs else []
+        unit = row.unit
+        where = ["all" if row.is_everywhere else code_list(row.reports)] if differs else []
         facts = [cell(unit) for cell in columns.values()]
         return [code(unit.unit), *where, prose(unit.kind), f"**{verdict_words(unit)}**", *facts, _reason(unit)]
 
@@ -176,7 +178,8 @@ def _table(rows: Sequence[SharedUnit], kind: ReportKind) -> str:
 
 
 def _some_names(units: Sequence[UnitReport]) -> str:
-    names, more = [code(unit.unit) for unit in units[:_MAX_UNCHANGED]], len(units) - _MAX_UNCHANGED
+    names = [code(unit.unit) for unit in units[:_MAX_UNCHANGED]]
+    more = len(units) - _MAX_UNCHANGED
     return f"{', '.join(names)} and {more} more" if more > 0 else ", ".join(names)
 
 

@@ -105,7 +105,8 @@ def differences(reviewed: PlanRecord, current: PlanRecord) -> str:
         after = _combined(changes) if _ALL_UNITS in before else changes
         absent = _NO_CHANGE if environment in reviewed else ("not planned", "")
         for unit in sorted(before.keys() | after.keys()):
-            old, new = before.get(unit, absent), after.get(unit, _NO_CHANGE)
+            old = before.get(unit, absent)
+            new = after.get(unit, _NO_CHANGE)
             if old != new:
                 cells = (f"{environment}/{unit}", old[0], new[0] + (" (different details)" if old[0] == new[0] else ""))
                 rows.append([code(clipped(cell, 90)) for cell in cells])

@@ -28,7 +28,8 @@ def deployment_comment(
     preview = report.get("preview", {})
     if preview.get("commit"):
         blocks.append("\n".join(_links(preview["links"], mask)))
-        commit, expiry = code(preview["commit"][:12]), code(Instant.parse(preview["expiresAt"]).iso_seconds())
+        commit = code(preview["commit"][:12])
+        expiry = code(Instant.parse(preview["expiresAt"]).iso_seconds())
         if preview["commit"] == head:
             blocks.append(f"Commit {commit}. Expires at {expiry} unless you push or rerun the job.")
         else:

@@ -77,7 +77,8 @@ def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
 
 def promotion_blocks(report: Report) -> Iterator[Block | None]:
     """Yield the report of `nyl promote`: exceptions first, then the changes and their evidence."""
-    record, outcome = report.details.get("record"), report.details.get("outcome", "refused")
+    record = report.details.get("record")
+    outcome = report.details.get("outcome", "refused")
     target = "".join(f" to {code(section.environment)}" for section in report.environments)
     yield Block.title(Rank.HEADLINE, f"## Promotion{target}: {outcome.replace('-', ' ')}", Part.ENVIRONMENTS)
     yield error_block(report.all_diagnostics)

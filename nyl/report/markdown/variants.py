@@ -55,8 +55,10 @@ def shortened(text: str, most: int) -> str:
     if len(text) <= most:
         return text
     ending = most // _ENDING_SHARE
-    start, end = text[: most - ending], text[len(text) - ending :]
-    start, end = start.rpartition("\n")[0] or start, end.partition("\n")[2]
+    start = text[: most - ending]
+    end = text[len(text) - ending :]
+    start = start.rpartition("\n")[0] or start
+    end = end.partition("\n")[2]
     omitted = max(text.count("\n", len(start), len(text) - len(end)) - 1, 1)
     return f"{start}\n\n… {counted(omitted, 'line')} omitted …\n\n{end}"
 
@@ -113,7 +115,8 @@ def _differences(variants: Mapping[str, Sequence[str]]) -> str:
 
 
 def _difference_lines(labels: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    width, heading = max(map(len, labels)), ""
+    width = max(map(len, labels))
+    heading = ""
     for row in rows:
         if len(set(row)) > 1:
             yield heading  # an empty line separates the differences of one resource

@@ -48,7 +48,8 @@ def approval_digest(planned: _Json) -> str | None:
 def waiting_units(results: Mapping[str, _Json], planned: Mapping[str, _Json]) -> Iterator[WaitingUnit]:
     """Yield the waiting units of a reconcile report's environment. `planned` contains its plan file's units."""
     for name, unit in results.items():
-        action, entry = _PLANNED_AS.get(unit["result"]), planned.get(name, {})
+        action = _PLANNED_AS.get(unit["result"])
+        entry = planned.get(name, {})
         if action is None or unit.get("cause") not in _APPROVABLE:
             continue
         if "changeDigest" in unit:
@@ -92,12 +93,15 @@ def approval_steps(url: str, environment: str, units: Sequence[WaitingUnit], ori
 def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
     """Append as much of the units' plans as fits in `limit` bytes, the shortest plan first."""
     omitted = "\n\nSome plans do not fit here in full. They are in the summary of this run's plan job."
-    room, notice = limit - len(markdown.encode()) - len(omitted), ""
+    room = limit - len(markdown.encode()) - len(omitted)
+    notice = ""
     for unit in sorted((unit for unit in units if unit.plan), key=lambda unit: len(unit.plan)):
         block = _plan_block(unit, len(unit.plan))
         if len(block.encode()) > room:
-            block, notice = largest_fitting(partial(_plan_block, unit), room), omitted
-        markdown, room = markdown + block, room - len(block.encode())
+            block = largest_fitting(partial(_plan_block, unit), room)
+            notice = omitted
+        markdown = markdown + block
+        room = room - len(block.encode())
     return f"{markdown}{notice}\n"
 
 

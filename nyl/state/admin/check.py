@@ -184,7 +184,8 @@ def _check_files(
     for path, entry in tree.items():
         if not access.paths.owns(path):
             continue
-        origin, file = Origin(commit, path), access.paths.parse(path)
+        origin = Origin(commit, path)
+        file = access.paths.parse(path)
         if file is None:
             problems.append(corrupt(origin, "its path is not a valid state document path"))
         elif file.role in roles:
@@ -264,7 +265,8 @@ def _chains(access: StateAccess, desired: str, observed: str) -> Iterator[Chain]
 
 def _desired_problems(origin: Origin, document: DesiredUnit, uids: dict[str, str]) -> Iterator[NylError]:
     """Check the uid and add it to `uids`, which maps the uids seen so far to their units."""
-    name, uid = document.unit.name, document.unit.uid
+    name = document.unit.name
+    uid = document.unit.uid
     if uid is not None and uids.setdefault(uid, name) != name:
         yield corrupt(origin, f"unit {uids[uid]} has the same uid {uid}")
     if uid is not None and not document.execution_key:

@@ -16,7 +16,8 @@ def delete_refs(access: StateAccess, request: RunRequest, wait: timedelta | None
     Return False and change nothing if the state ref is not at `expected`, or if a run has results to import. Raises
     lease errors and NYL-PUSH-REFUSED.
     """
-    grant, is_deleted = take(access, request, wait), False
+    grant = take(access, request, wait)
+    is_deleted = False
     try:
         is_deleted = grant.tips.at(access.refs.desired) == expected and not grant.runs and _delete(access, grant.tips)
         return is_deleted
@@ -26,7 +27,9 @@ def delete_refs(access: StateAccess, request: RunRequest, wait: timedelta | None
 
 
 def _delete(access: StateAccess, leased: RefTips) -> bool:
-    tips, refusals, refs = leased, 0, access.refs
+    tips = leased
+    refusals = 0
+    refs = access.refs
     while True:
         result = access.push(
             [RefUpdate(ref, None, at) for ref, at in tips.commits.items() if refs.is_own(ref)], "removal"

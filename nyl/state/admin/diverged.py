@@ -141,7 +141,8 @@ def _local_run(
     observed = own[access.refs.observed].get(run, [])
     first = (desired or observed)[0]
     values = first.record.trailers
-    read_desired, read_observed = values[trailers.READ_DESIRED], values[trailers.READ_OBSERVED]
+    read_desired = values[trailers.READ_DESIRED]
+    read_observed = values[trailers.READ_OBSERVED]
     before = access.snapshot_at(
         _parent(access, desired[0]) if desired else read_desired,
         _parent(access, observed[0]) if observed else read_observed,

@@ -84,7 +84,8 @@ def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
         return LocalWork(local)
     ahead = {}
     for ref in access.refs.state:
-        commit, tip = local.at(ref), tips.get(ref)
+        commit = local.at(ref)
+        tip = tips.get(ref)
         if commit is not None and commit != tip and not (tip and is_ancestor(access.repository, commit, [tip])):
             ahead[ref] = commit
     if local.lease is None and not local.of_runs(RunRefKind.RUNS):
@@ -155,7 +156,8 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     `access` is the remote's, `local` the local copy's. Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a
     state ref is checked out, and NYL-STATE-IN-USE if another environment's work would be dropped too.
     """
-    known, here = access.seen.last(), EmbeddedRemote(access.repository)
+    known = access.seen.last()
+    here = EmbeddedRemote(access.repository)
     work = local_work(access, known)
     forgotten = [RefUpdate(ref, None, commit) for ref, commit in local.seen.memories().items()]
     check_no_local_run(access.refs, work)
@@ -272,7 +274,8 @@ def await_import(online: StateStore, request: "RunRequest", wait: timedelta | No
 
 
 def _push_under_lease(access: StateAccess, session: "Session") -> Published:
-    snapshot, refs = session.snapshot, access.refs
+    snapshot = session.snapshot
+    refs = access.refs
     tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
     work = local_work(access, tips)
     if not all(is_ancestor(access.repository, tips[ref], [commit]) for ref, commit in work.ahead.items()):

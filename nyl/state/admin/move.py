@@ -39,7 +39,8 @@ def copy_state(
     if that can no longer be determined, and NYL-PUSH-REFUSED.
     """
     _check_distinct(source, target, snapshot)
-    tips, refs = target.look(), target.refs
+    tips = target.look()
+    refs = target.refs
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     target.fetch_history(*tips.state)
     copied = _is_copy(source, target, tips, snapshot)
@@ -64,7 +65,9 @@ def copy_renamed(
 
     Raises NYL-STATE-EXISTS if that would overwrite other results, NYL-LEASE-HELD and NYL-PUSH-REFUSED.
     """
-    tips, paths, halves = target.look(), target.paths, _halves(target, snapshot)
+    tips = target.look()
+    paths = target.paths
+    halves = _halves(target, snapshot)
     target.check_unclaimed(tips)
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files = {ref: FileChanges() for ref in target.refs.state}
@@ -72,7 +75,8 @@ def copy_renamed(
     for half, documents in zip(halves, rewritten, strict=True):
         hand_over(half.commit, source.repository, target.repository)
         files[half.ref] |= _files(source, target, half) | documents | record_files(paths, renamed)
-    message, specs = format_transition(renamed.headline, renamed.summary, renamed.trailers), []
+    message = format_transition(renamed.headline, renamed.summary, renamed.trailers)
+    specs = []
     for ref, wanted in files.items():
         tip = tips.at(ref)
         stale = _replaceable_files(target, tips, tip, wanted) if tip else []
@@ -87,7 +91,8 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, wanted: Fil
 
     Raises NYL-STATE-EXISTS for any other state.
     """
-    record, paths = target.documents.record(tip), target.paths
+    record = target.documents.record(tip)
+    paths = target.paths
     tree = {path: entry.oid for path, entry in target.documents.tree(tip).items() if paths.owns(path)}
     if record is None:
         if not was_state_deleted(target, tip):
@@ -128,7 +133,9 @@ def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSna
     A move marker would then end the only copy of the state. The newly taken lease identifies the source, because no
     earlier copy can have it. Raises NYL-LEASE-LOST if the source no longer has it.
     """
-    refs, lease, held = target.refs, source.refs.lease, snapshot.lease_commit
+    refs = target.refs
+    lease = source.refs.lease
+    held = snapshot.lease_commit
     if set(refs.state).isdisjoint(source.refs.state):
         return
     if target.remote.list(lease).get(lease) != held:
@@ -136,7 +143,8 @@ def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSna
         if source.remote.list(lease).get(lease) != held:
             raise lease_lost(source.refs, snapshot.lease.run if snapshot.lease else "", saved=False)
         return
-    environment, where = refs.environment, f"{' and '.join(refs.state)} of {target.remote.description}"
+    environment = refs.environment
+    where = f"{' and '.join(refs.state)} of {target.remote.description}"
     raise NylError(
         Code.STATE_EXISTS,
         f"The state of {environment} is already at the destination: {where}.",
@@ -190,7 +198,8 @@ def _write(
     """Write the arrival commits on top of `tips`; a ref without a tip starts from an empty tree."""
     specs = []
     for ref in target.refs.state:
-        halves, before = [half for half in _halves(target, snapshot) if half.ref == ref], tips.get(ref)
+        halves = [half for half in _halves(target, snapshot) if half.ref == ref]
+        before = tips.get(ref)
         files = {path: content for half in halves for path, content in _files(source, target, half).items()}
         files[target.paths.state] = codec.encode(codec.STATE_RECORD, arrival.record)
         parents = tuple(dict.fromkeys([*([before] if before else []), *(half.commit for half in halves)]))

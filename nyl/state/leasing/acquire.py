@@ -117,7 +117,9 @@ def take(access: StateAccess, request: RunRequest, wait: timedelta | None) -> Gr
 
 def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers | None = None) -> LeasePush:
     """Write a run's first commits, without pushing them. By default, the lease is expected to be free."""
-    refs, now, replaced = access.refs, access.clock.now(), replaced or Leftovers()
+    refs = access.refs
+    now = access.clock.now()
+    replaced = replaced or Leftovers()
     lease = request.first_lease(refs.environment, now, breaks_of(replaced.lease))
     run = request.first_run(refs.environment, now)
     committer = Committer(request.identity, now)
@@ -152,7 +154,8 @@ class _Acquisition:
         next(self._retries)  # The first attempt has no pause.
 
     def run(self) -> Grant:
-        request, replaced = self._request, Leftovers()
+        request = self._request
+        replaced = Leftovers()
         while True:
             if request.given_up():
                 raise operation_cancelled(self._access.refs.environment, request.operation)
@@ -236,7 +239,9 @@ class _Acquisition:
         self, tips: RefTips, lease: Lease | None
     ) -> tuple[LeaseAssessment, dict[str, RunRef], dict[str, dict[str, Hold]]]:
         """Return the lease status, the other runs, and the unrecorded holds."""
-        own, coordination, now = self._request.run, self._access.coordination, self._access.clock.now()
+        own = self._request.run
+        coordination = self._access.coordination
+        now = self._access.clock.now()
         self._runs = coordination.runs(tips, self._runs)
         runs = {run: ref for run, ref in self._runs.items() if run != own}
         # Reading the server's time costs a round trip, so it is read only when a deadline decides.
@@ -282,7 +287,8 @@ class _Acquisition:
 
     def _withdraw_run(self, tips: RefTips, position: Position) -> None:
         """Delete this run's refs if the remote accepted them but rejected the lease."""
-        refs, commit = self._access.refs, position.run_commit
+        refs = self._access.refs
+        commit = position.run_commit
         own = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if tips.at(ref)]
         if own and commit is not None:
             self._access.push([RefUpdate(ref, None, commit) for ref in own], "withdrawal")

@@ -73,7 +73,8 @@ class Handover(Struct):
 
     def release(self, access: StateAccess, updates: Sequence[RefUpdate]) -> PushResult:
         """Push the updates that release a lease, together with the next lease if there is one."""
-        prepare, self.prepare_next = self.prepare_next, None
+        prepare = self.prepare_next
+        self.prepare_next = None
         following = prepare() if prepare else None
         if following is None:
             return access.push(updates, "release")
@@ -92,12 +93,14 @@ class Handover(Struct):
         """Return the push that was sent for a run, if any. The caller becomes responsible for its refs."""
         if self._sent is None or self._sent.position.run.run != run:
             self.withdraw()
-        sent, self._sent = self._sent, None
+        sent = self._sent
+        self._sent = None
         return sent
 
     def withdraw(self) -> None:
         """Release a lease that was taken for a run that did not start."""
-        sent, self._sent = self._sent, None
+        sent = self._sent
+        self._sent = None
         if sent is not None:
             withdraw_quietly(sent.access, sent.committer, sent.position, {})
 
@@ -175,7 +178,8 @@ def withdraw_quietly(access: StateAccess, committer: Committer, position: Positi
 
 def withdraw(access: StateAccess, committer: Committer, position: Position, runs: Mapping[str, RunRef]) -> None:
     """Remove this run's unused refs. A failed push is retried once without the signals ref."""
-    refs, run = access.refs, position.run.run
+    refs = access.refs
+    run = position.run.run
     updates = [RefUpdate(refs.lease, lease_after(access, committer, position, runs), position.lease_commit)]
     if position.run_commit is not None:
         updates.append(RefUpdate(refs.run(run), None, position.run_commit))
@@ -205,7 +209,8 @@ def lease_after(
 @renamed(sighting="tips")
 def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signalled: Iterable[str]) -> Leftovers:
     """Return the refs to replace and delete. Runs in `signalled` have unrecorded holds and keep their signals ref."""
-    signals, kept = tips.of_runs(RunRefKind.SIGNALS), set(signalled)
+    signals = tips.of_runs(RunRefKind.SIGNALS)
+    kept = set(signalled)
     runs = tips.of_runs(RunRefKind.RUNS)
     stale = {run: runs[run] for run in found.stale_runs}
     retired = set(lease.retired) & recorded_runs(lease, stale) if lease else set()

@@ -191,7 +191,8 @@ class SavedRuns:
 
     def save(self, saved: SavedRun, committer: Committer, previous: SavedCopy | None = None) -> SavedCopy:
         """Write the ref and the file, skipping the locations that are not writable. Replaces `previous`."""
-        content, run = saved.encode(), saved.run.record.run
+        content = saved.encode()
+        run = saved.run.record.run
         own, *others = dict.fromkeys((*self._paths(run), *(previous.files if previous else ())))
         files = [path for path in (own, *others) if _write(path, content)]
         in_clone = self._write_ref(run, content, committer) or own in files

@@ -89,7 +89,8 @@ class OwnRefs:
 
     def push_batch(self, batch: Batch) -> tuple[Position, PushResult]:
         """Push the pending results and a batch's start records, and update the lease."""
-        refs, before = self._access.refs, self.position
+        refs = self._access.refs
+        before = self.position
         run, lease = _apply_batch(before, self.pending, batch)
         files = self._layout.files(replace(batch, checkpoints=self.pending))
         lease_commit, run_commit = self._access.writer.write(
@@ -153,7 +154,8 @@ class OwnRefs:
 
     def contents(self, state: RunState) -> RunRef:
         """Return the run ref's contents as they will be once the pending results are pushed."""
-        record, checkpoints = self._record(state), self._results | self.pending
+        record = self._record(state)
+        checkpoints = self._results | self.pending
         ran = checkpoints.keys() | record.executing.keys()
         return RunRef("", record, {unit: start for unit, start in self._started.items() if unit in ran}, checkpoints)
 
@@ -208,7 +210,8 @@ class OwnRefs:
 
     def _delete_empty(self, ref: str, tips: RefTips) -> None:
         """Delete an empty run ref, which would otherwise block the environment until its deadline."""
-        commit, signals = tips.at(ref), self._access.refs.signals(self._request.run)
+        commit = tips.at(ref)
+        signals = self._access.refs.signals(self._request.run)
         if commit is not None and commit == self.position.run_commit:
             received = self.position.signals_commit
             signal_updates = [RefUpdate(signals, None, received)] if received and tips.at(signals) == received else []
@@ -251,8 +254,11 @@ class LeaseRelease:
         self, last: Position, run_commit: str | None, keep_signals: bool, handover: Handover | None = None
     ) -> bool:
         """Push the final ref updates. Return False if late holds prevented it."""
-        own, refusals, tips = self._own, 0, self._grant.tips
-        seen, leases = dict(own.holds), set[str | None]()
+        own = self._own
+        refusals = 0
+        tips = self._grant.tips
+        seen = dict(own.holds)
+        leases = set[str | None]()
         for _ in range(_TRIES):
             lease = lease_after(self._access, own.committer, own.position, self._grant.runs)
             leases.add(lease)
@@ -277,13 +283,15 @@ class LeaseRelease:
 
     def _is_released(self, tips: RefTips, run_commit: str | None, leases: set[str | None]) -> bool:
         """Check whether a push succeeded despite a lost response, or the next holder has already cleaned up."""
-        own, refs = self._own.position, self._access.refs
+        own = self._own.position
+        refs = self._access.refs
         if self.landed and tips.lease != own.lease_commit:
             return True
         return tips.lease in leases and tips.at(refs.run(own.run.run)) == run_commit
 
     def _updates(self, lease: str | None, run_commit: str | None, keep_signals: bool, tips: RefTips) -> list[RefUpdate]:
-        refs, at = self._access.refs, self._own.position
+        refs = self._access.refs
+        at = self._own.position
         updates = [RefUpdate(refs.lease, lease, at.lease_commit)]
         if at.run_commit is not None or run_commit is not None:
             updates.append(RefUpdate(refs.run(at.run.run), run_commit, at.run_commit))

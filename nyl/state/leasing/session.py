@@ -78,7 +78,9 @@ class Session:
         Held units in `batch.starting` get no start record and must not be started. Takes one round trip unless new
         holds have arrived. Raises NYL-LEASE-LOST after saving the results, NYL-PUSH-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
-        own, clock, outage = self._own, self._access.clock, self._outage
+        own = self._own
+        clock = self._access.clock
+        outage = self._outage
         own.pending.update(batch.checkpoints)
         own.unstarted |= batch.withdrawn.union(batch.starting)
         if outage.error is not None:
@@ -106,7 +108,8 @@ class Session:
         return dict(own.holds)
 
     def _push_batch(self, batch: Batch) -> None:
-        own, refusals = self._own, 0
+        own = self._own
+        refusals = 0
         for _ in range(_TRIES):
             starting = {unit: document for unit, document in batch.starting.items() if unit not in own.holds}
             # An attempt whose response was lost may have recorded the start of a unit that is now held.
@@ -204,7 +207,8 @@ class Session:
         Holds and started units without a result remain for the next run. A run that recorded nothing leaves no refs.
         Raises NYL-LEASE-LOST after saving the results. If the push fails, the run is `saved` locally.
         """
-        own, ending = self._own, self._ending
+        own = self._own
+        ending = self._ending
         own.pending.update(batch.checkpoints if batch else {})
         if ending.done:
             return Released()
@@ -249,7 +253,8 @@ class Session:
 
     def _end_outage(self) -> None:
         self._outage.end()
-        saved, self.saved = self.saved, None
+        saved = self.saved
+        self.saved = None
         if saved is not None and self._request.saved_runs is not None:
             self._request.saved_runs.discard(self._request.run, saved.files)
 
@@ -272,7 +277,8 @@ class Session:
 
     def _push_transition(self, landing: TransitionPush, push: "_Push") -> Landed:
         """Push the transition, rebasing it when other writers move a shared ref."""
-        tips, refusals = self._grant.tips, 0
+        tips = self._grant.tips
+        refusals = 0
         for _ in attempts(self._access.clock.sleep, _LANDINGS):
             position, result = push(landing, tips)
             if self._own.proves(result):
@@ -286,7 +292,8 @@ class Session:
         raise contended(self._access.refs, _LANDINGS)
 
     def _push_landing(self, landing: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        own, before = self._own, self._own.position
+        own = self._own
+        before = self._own.position
         consumed = self._ending.consumed
         # The lease moves in the same atomic push as the state, so a run that has lost it cannot write. It lists the
         # imported runs, so that they are not imported again if this run dies before deleting their refs.
@@ -303,7 +310,8 @@ class Session:
         return self._push_with_lease(landing, self.lease, "amendment")
 
     def _push_with_lease(self, landing: TransitionPush, lease: Lease, what: str) -> tuple[Position, PushResult]:
-        own, before = self._own, self._own.position
+        own = self._own
+        before = self._own.position
         (lease_commit,) = landing.write(own.committer.lease(lease, (before.lease_commit,)))
         position = replace(before, lease=lease, lease_commit=lease_commit)
         own.attempt(position)
@@ -312,7 +320,8 @@ class Session:
 
     def _push_conclusion(self, landing: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
         landing.write()
-        at, refs = self._own.position, self._access.refs
+        at = self._own.position
+        refs = self._access.refs
         releases = [RefUpdate(refs.lease, None, at.lease_commit)]
         if at.run_commit is not None:
             releases.append(RefUpdate(refs.run(at.run.run), None, at.run_commit))

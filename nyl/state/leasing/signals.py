@@ -50,10 +50,13 @@ def break_lease(
     Takes two round trips. `check` can reject the break by raising. Raises NYL-LEASE-UNBREAKABLE if it is already
     broken, or if its holder is not `run`. Without `run`, only the first holder that is found is broken.
     """
-    refs, tips, refusals = access.refs, access.look(), 0
+    refs = access.refs
+    tips = access.look()
+    refusals = 0
     check(tips)
     for _ in range(_BREAK_TRIES):
-        now, commit = access.clock.now(), tips.lease
+        now = access.clock.now()
+        commit = tips.lease
         lease = access.coordination.lease(commit) if commit else None
         holder = _held_lease(refs, lease, access.coordination.runs(tips, {}), now)
         if holder is None:
@@ -84,12 +87,14 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     which leaves it broken.
     """
     grant = take(access, request, wait)
-    now, lease = access.clock.now(), grant.position.lease
+    now = access.clock.now()
+    lease = grant.position.lease
     committer = Committer(request.identity, now)
     if not lease.taken_over:
         withdraw_quietly(access, committer, grant.position, grant.runs)
         return ()
-    ended, before = _expire_runs(grant, now), {run: ref.commit for run, ref in grant.runs.items()}
+    ended = _expire_runs(grant, now)
+    before = {run: ref.commit for run, ref in grant.runs.items()}
     specs = [committer.run(record, {}, (before[run],) if run in before else ()) for run, record in ended.items()]
     updates = [
         RefUpdate(access.refs.run(run), commit, before.get(run))
@@ -122,7 +127,8 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
     Raises NYL-PUSH-REFUSED, NYL-STATE-CONTENDED and read errors.
     """
     access.check_movable()
-    committer, refusals = Committer(identity, access.clock.now()), 0
+    committer = Committer(identity, access.clock.now())
+    refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
         landing = TransitionPush(access, committer, transition, snapshot, ())
         landing.write()
@@ -130,7 +136,8 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
         tips = access.look()
         if landing.reached(tips):
             return landing.landed
-        before, snapshot = snapshot, access.state(tips)
+        before = snapshot
+        snapshot = access.state(tips)
         moved = (before.desired_commit, before.observed_commit) != (snapshot.desired_commit, snapshot.observed_commit)
         refusals = 0 if moved else refusals + 1
         access.check_refusals(refusals, result)
@@ -192,7 +199,8 @@ def _mark_broken(holder: Lease, before: Lease | None, new_break: Break) -> Lease
 
 def _expire_runs(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the expired run records by run. The newest stores the breaks."""
-    lease, runs = grant.position.lease, grant.runs
+    lease = grant.position.lease
+    runs = grant.runs
     ended = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
     newest = max(runs, default=None)
     record = _record_from_lease(grant, now) if newest is None else ended.get(newest, runs[newest].record)
@@ -221,7 +229,8 @@ class _Sender:
         self._ref = access.refs.signals(run)
 
     def send(self, tips: RefTips) -> bool:
-        environment, refusals = self._access.refs.environment, 0
+        environment = self._access.refs.environment
+        refusals = 0
         files: Files = {
             signal_hold(unit): codec.encode(codec.SIGNAL, Signal(environment, unit, hold))
             for unit, hold in self._holds.items()
@@ -244,7 +253,8 @@ class _Sender:
 
     def _is_listening(self, tips: RefTips) -> bool:
         """Check whether the run holds the lease, and so will read its signals ref before releasing it."""
-        coordination, commit = self._access.coordination, tips.of_runs(RunRefKind.RUNS).get(self._run)
+        coordination = self._access.coordination
+        commit = tips.of_runs(RunRefKind.RUNS).get(self._run)
         if commit is None or tips.lease is None:
             return False
         lease = coordination.lease(tips.lease)

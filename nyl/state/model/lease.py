@@ -70,7 +70,8 @@ def assess_lease(
     landed = recorded_runs(lease, _commits(runs))
     remaining = {run: ref for run, ref in runs.items() if run not in landed}
     unimported = {run: ref for run, ref in remaining.items() if needs_import(ref) or run in signalled}
-    dead, stale = tuple(sorted(unimported)), tuple(sorted(runs.keys() - unimported.keys()))
+    dead = tuple(sorted(unimported))
+    stale = tuple(sorted(runs.keys() - unimported.keys()))
     if lease and lease.state is LeaseState.BROKEN:
         return LeaseAssessment(LeaseAvailability.BROKEN, _broken_holder(lease), stale, dead)
     live = _live_holder(lease, remaining, now)

@@ -274,5 +274,6 @@ def _parse(stem: str) -> StateFile | None:
 
 
 def _decoded(role: FileRole, unit_stem: str, name_stem: str = "") -> StateFile | None:
-    unit, name = name_of_stem(unit_stem), name_stem and name_of_stem(name_stem)
+    unit = name_of_stem(unit_stem)
+    name = name_stem and name_of_stem(name_stem)
     return None if unit is None or name is None else StateFile(role, unit, name)

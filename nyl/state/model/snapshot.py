@@ -272,7 +272,8 @@ class Renaming(Struct, frozen=True):
         return replace(attempts, producers=producers, succeeded=succeeded, versions=versions)
 
     def _observed(self, document: ObservedUnit) -> ObservedUnit:
-        unit, receipt = self._identity(document.unit), document.receipt
+        unit = self._identity(document.unit)
+        receipt = document.receipt
         if receipt is not None:
             receipt = replace(receipt, provenance=self._provenance(receipt.provenance, unit))
         return replace(document, unit=unit, receipt=receipt)

@@ -108,7 +108,8 @@ class SeenRefs:
         return {ref: now[ref] for ref in self._refs.state if ref in now and now[ref] != seen.get(ref)}
 
     def _loss_error(self, lost: Mapping[str, str], now: Mapping[str, str]) -> NylError:
-        refs, remote = self._refs, self._remote
+        refs = self._refs
+        remote = self._remote
         # A deletion, a squash and a force push each need a different fix.
         if not lost.keys() & now.keys():
             return branches_deleted(refs, remote, now, lost)
@@ -314,7 +315,8 @@ class StateAccess(Struct, frozen=True):
         Raises NYL-STATE-MISSING, NYL-STATE-DIVERGED, NYL-STATE-CORRUPT and NYL-STATE-VERSION.
         """
         read = self.state(tips)
-        lease, runs = self.lease(tips), self.coordination.runs(tips, {})
+        lease = self.lease(tips)
+        runs = self.coordination.runs(tips, {})
         alive = runs.keys() - dead_runs(lease, runs, self.clock.now())
         holds = self.coordination.unrecorded_holds(tips.of_runs(RunRefKind.SIGNALS), lease, alive)
         return replace(read, lease=lease, lease_commit=tips.lease, runs=runs, dead_holds=merge_holds(holds))
@@ -378,7 +380,8 @@ class StateAccess(Struct, frozen=True):
         `limit` is the number of commits on a shared ref to search for the environment's last transition.
         """
         moved = self.seen.compare(tips.commits)
-        desired, observed = tips.at(self.refs.desired), tips.at(self.refs.observed)
+        desired = tips.at(self.refs.desired)
+        observed = tips.at(self.refs.observed)
         if desired is None or observed is None:
             if self.is_local:
                 raise not_copied(self.refs, self.remote.description)

@@ -119,7 +119,8 @@ class BranchComparison(Struct, frozen=True):
 
     def _may_change_state(self, commit: _Commit) -> bool:
         """Rule out an environment of the same name that another project stores in a different directory."""
-        path, find = self.paths.path, self.documents.find
+        path = self.paths.path
+        find = self.documents.find
         return not path or commit.parent is None or find(commit.oid, path) != find(commit.parent, path)
 
     def _walk(self, tip: str) -> Iterator[_Commit]:
@@ -147,7 +148,8 @@ class BranchComparison(Struct, frozen=True):
 
 
 def _is_lost_from_observed(state: StateDocuments, unit: str, entry: Mapping[str, Any]) -> bool:
-    desired, observed = state.desired.get(unit), state.observed.get(unit)
+    desired = state.desired.get(unit)
+    observed = state.observed.get(unit)
     match entry.get("result"):
         case "executed" | "recovered":
             return True

@@ -64,7 +64,8 @@ class NotInitialized(NylError):
 
 def state_moved(refs: StateRefs, moved: Mapping[str, Any]) -> NylError:
     """Return the error for a moved state. `moved` is its marker, with `to`, `at` and `by`."""
-    environment, to = refs.environment, moved.get("to")
+    environment = refs.environment
+    to = moved.get("to")
     place = to if isinstance(to, dict) else {}
     current = place.get("environment", environment)
     where = ", ".join(f"{name} {value}" for name, value in place.items()) or "unknown"
@@ -121,7 +122,8 @@ class LeaseUnavailable(NylError):
 def lease_unavailable(tips: RefTips, claim: LeaseAssessment) -> LeaseUnavailable:
     """Return the error for an unavailable lease."""
     refs = tips.refs
-    environment, holder = refs.environment, claim.holder
+    environment = refs.environment
+    holder = claim.holder
     if holder is None:
         raise ValueError("a free lease has no holder")
     who = f"run {holder.run} ({holder.operation}) by {holder.runner}"
@@ -294,7 +296,8 @@ def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str])
 
 def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], known: Mapping[str, str]) -> NylError:
     """Return the error for a state whose refs were deleted. `known` has this clone's last commits of them."""
-    environment, absent = refs.environment, [ref for ref in refs.state if ref not in now]
+    environment = refs.environment
+    absent = [ref for ref in refs.state if ref not in now]
     seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
     present = [ref for ref in refs.state if ref in now]
     evidence = f"this clone last saw {seen}" if known else f"{present[0]} still exists"
@@ -381,7 +384,8 @@ def _git(remote: RefStore) -> str:
 
 def foreign_run(refs: StateRefs, found: RunRef) -> NylError:
     """Return the error for a dead run that belongs to another state."""
-    run, environment = found.record, refs.environment
+    run = found.record
+    environment = refs.environment
     where = ", ".join(f"{name} {value}" for name, value in run.location.items())
     return NylError(
         Code.RUN_FOREIGN,
@@ -440,7 +444,8 @@ def unpublished(refs: StateRefs, remote: str, ahead: tuple[str, ...], runs: tupl
 
 def local_lease_unavailable(refs: StateRefs, claim: LeaseAssessment) -> NylError:
     """Return the error for a local run that may be alive, or was broken and not imported."""
-    environment, holder = refs.environment, claim.holder
+    environment = refs.environment
+    holder = claim.holder
     if holder is None:
         raise ValueError("a free lease has no holder")
     who = f"run {holder.run} ({holder.operation}) by {holder.runner}"

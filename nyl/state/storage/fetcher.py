@@ -45,7 +45,8 @@ class StateFetcher(Struct):
         groups = (own, *self.companions(location))
         tips = sorted({pattern for group in groups for pattern in group.tips})
         complete = sorted({pattern for group in groups for pattern in group.complete})
-        caches, key = (self._results, self._recent), _Fetch(remote.description, (*tips, *complete))
+        caches = (self._results, self._recent)
+        key = _Fetch(remote.description, (*tips, *complete))
         refs = remote.fetch_tips(tips, complete) if tips and self.omits_history else remote.fetch(*key.patterns)
         fetch_trees(remote.repository, refs.values())
         for results in caches:

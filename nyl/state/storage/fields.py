@@ -104,7 +104,8 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
     """Return a type's fields by stored key, the values that absent fields read as, and its rules."""
     rules = _RULES.get(kind, _Rules())
     declared = {info.encode_name: info for info in structs.fields(kind) if info.name != "extra"}
-    fields, initial = {}, {}
+    fields = {}
+    initial = {}
     for key in rules.keys.split() or declared:
         info = declared[key]
         default = rules.defaults.get(key, info.default if info.default_factory is NODEFAULT else info.default_factory())
@@ -119,7 +120,8 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
 
 def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
     """Return the functions that read and write a value of a type; None where no conversion is needed."""
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     if origin in _UNIONS:
         return _converters(arguments[0])
     if origin is tuple:

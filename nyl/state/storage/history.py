@@ -39,16 +39,20 @@ def walk(
     at the ref's first commit. Raises NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if history cannot be fetched.
     Without `summaries`, only headlines and trailers are parsed.
     """
-    repository, count, depth = access.repository, 0, 0
+    repository = access.repository
+    count = 0
+    depth = 0
     while True:
-        was_shallow, old_boundary = repository.is_shallow, boundary(repository)
+        was_shallow = repository.is_shallow
+        old_boundary = boundary(repository)
         # Other parents are archives, such as worktree snapshots.
         log = repository.checked("log", "-z", "--first-parent", f"--skip={min(count, 1)}", f"--format={_FIELDS}", tip)
         parts = log.decode(errors="replace").split("\0")
         for commit, seconds, author, message in zip(*[iter(parts)] * 4, strict=False):
             record = parse_transition(message, with_summary=summaries)
             yield TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, record)
-            tip, count = commit, count + 1
+            tip = commit
+            count = count + 1
         if not was_shallow or not stored_parents(repository, [tip])[tip]:
             return
         if tip in old_boundary - boundary(repository):
@@ -90,7 +94,8 @@ def history(
 
 
 def _concerns(record: TransitionRecord, unit: str) -> bool:
-    result, attestation = record.units.get(unit), record.summary.get("attestation")
+    result = record.units.get(unit)
+    attestation = record.summary.get("attestation")
     if isinstance(attestation, dict):
         return attestation.get("unit") == unit
     return isinstance(result, dict) and result.get("result") != "current"

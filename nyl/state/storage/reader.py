@@ -176,7 +176,8 @@ class DocumentReader:
         """Cache the documents that a transition wrote, so that the next read does not parse them."""
         trees = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():
-            files, before = self._state_files(desired_commit, observed_commit), self._cached_state()
+            files = self._state_files(desired_commit, observed_commit)
+            before = self._cached_state()
             environments = {"": transition.environment} if transition.environment else {}
             known = CachedState(
                 before.trees,
@@ -328,7 +329,8 @@ class DocumentReader:
 
     def _state_files(self, desired_commit: str, observed_commit: str) -> Files:
         trees = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
-        desired, observed = trees[desired_commit], trees[observed_commit]
+        desired = trees[desired_commit]
+        observed = trees[observed_commit]
         return state_files(self._paths, (desired_commit, desired), (observed_commit, observed))
 
     def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:

@@ -331,7 +331,8 @@ def _check_references(spec: Mapping[str, Any]) -> None:
 
 def _check_inputs(spec: Mapping[str, Any], source: DeclaredSource, _project: DeclaredSource) -> DiscoveredInputs:
     """Return warnings and what a partial checkout needs. `spec.files` alone is keyed. Raises NYL-SOURCE-INPUT."""
-    directory, declared = _working_directory(spec.get("workingDir", "."), source), source.files
+    directory = _working_directory(spec.get("workingDir", "."), source)
+    declared = source.files
     warnings = list(_symlink_warnings(source, declared))
     used = {tracked_file(source.tree, path) for path in command_paths(arguments(spec["command"]), directory)}
     unlisted = sorted(path for path in used - declared if path)
@@ -374,9 +375,11 @@ def _working_directory(declared: str, source: DeclaredSource) -> str:
 
 
 def _symlink_warnings(source: DeclaredSource, declared: frozenset[str]) -> Iterator[Diagnostic]:
-    tree, links = source.tree, source.tree.entries.links
+    tree = source.tree
+    links = source.tree.entries.links
     for link in sorted(path for path in declared if path in links and links[path].is_symlink):
-        resolved, name = tree.resolve(link), _as_declared(source, link)
+        resolved = tree.resolve(link)
+        name = _as_declared(source, link)
         if resolved.path is None:
             raise NylError(
                 Code.SOURCE_INPUT,

@@ -155,7 +155,8 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     def _with_helpers(self, paths: Iterable[str]) -> set[str]:
         """Add the paths that the scripts among `paths` name, recursively."""
-        found, added = set[str](), set(paths)
+        found = set[str]()
+        added = set(paths)
         while added:
             found |= added
             scripts = self.tree.parse("script-words/2", filter(self._may_be_script, self._files(added)), _script_words)
@@ -183,7 +184,8 @@ class NamedFiles(Struct, frozen=True, dict=True):
     def _changed(self, paths: Iterable[str], recorded: SourceTree) -> tuple[str, ...]:
         changed = set[str]()
         for path in paths:
-            before, after = tracked_file(recorded, path), tracked_file(self.tree, path)
+            before = tracked_file(recorded, path)
+            after = tracked_file(self.tree, path)
             if (before and recorded.entries[before]) != (after and self.tree.entries[after]):
                 changed.add(after or before or path)
         return tuple(sorted(changed))
@@ -230,7 +232,9 @@ def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
 def _script_paths(script: str, directory: str) -> Iterator[str]:
     text = _COMMENT.sub(r"\1", script.replace("\\\n", ""))
     lexer = shlex.shlex(f"{text}\n", posix=True, punctuation_chars=f"{_OPERATORS}<>")
-    lexer.whitespace, lexer.whitespace_split, lexer.commenters = " \t\r", True, ""
+    lexer.whitespace = " \t\r"
+    lexer.whitespace_split = True
+    lexer.commenters = ""
     argv: list[str] = []
     with suppress(ValueError):  # A here-document can contain unbalanced quotes.
         for word in lexer:
@@ -283,7 +287,8 @@ def _patterns(text: str) -> list[str]:
 
 def _covers(pattern: str, file: str) -> bool:
     """Return whether a pattern matches a file or one of its directories."""
-    expected, parts = pattern.split("/"), file.split("/")
+    expected = pattern.split("/")
+    parts = file.split("/")
     return len(expected) <= len(parts) and all(map(fnmatchcase, parts, expected))
 
 

@@ -161,7 +161,8 @@ def _check_trace(subject: _Subject, step: TrialStep, trace: FaultTrace, sandbox:
 
 def _is_verified(subject: _Subject, step: TrialStep, sandbox: Trial) -> bool:
     """Return whether verification confirms the step's success, meaning that the interrupted tool was not essential."""
-    driver, unit = subject.driver, subject.unit
+    driver = subject.driver
+    unit = subject.unit
     if not step.has_effects or Capability.VERIFY not in driver.capabilities(unit.spec):
         return False
     result, _ = sandbox.run(lambda context: verify(driver, unit, context, subject.receipt))
@@ -179,7 +180,8 @@ def _check_recovery(
 
 
 def _recover_execution(subject: _Subject, sandbox: Trial) -> list[str]:
-    driver, unit = subject.driver, subject.unit
+    driver = subject.driver
+    unit = subject.unit
     policy = driver.recovery(unit.spec)
     if policy is RecoveryPolicy.MANUAL:
         return []
@@ -194,7 +196,9 @@ def _recover_execution(subject: _Subject, sandbox: Trial) -> list[str]:
 
 
 def _recover_teardown(subject: _Subject, sandbox: Trial) -> list[str]:
-    driver, unit, order = cast(TearsDown, subject.driver), subject.unit, TeardownOrder()
+    driver = cast(TearsDown, subject.driver)
+    unit = subject.unit
+    order = TeardownOrder()
     if driver.teardown_recovery(unit.spec) is RecoveryPolicy.MANUAL:
         return []
     outcome, _ = sandbox.run(lambda context: tear_down(driver, unit, context, subject.receipt, order))

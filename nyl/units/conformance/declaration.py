@@ -117,7 +117,8 @@ def _input_problems(spec: Mapping[str, Any], inputs: Inputs, again: Inputs) -> l
 
 def _variant_problems(driver: Driver, spec: Mapping[str, Any]) -> list[str]:
     """Check variants of a spec: reordered keys, omitted neutral fields and unresolved references."""
-    inputs, problems = driver.inputs(spec), []
+    inputs = driver.inputs(spec)
+    problems = []
     if _declarations(driver, _reverse_keys(spec)) != _declarations(driver, spec):
         problems.append("depends on the order of keys in the spec")
     for name in driver.neutral_fields:

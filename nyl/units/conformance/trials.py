@@ -161,7 +161,8 @@ class Trial(Struct, frozen=True):
         variables = {**base_variables({}), **self.variables, **self.secrets}
         masker = Masker(self.secrets.values())
         context = TrialContext(self.checkout, temporary, variables, self.checkouts, masker, shared=self.shared)
-        context.execution_key, context.secrets = _EXECUTION_KEY, self.secrets
+        context.execution_key = _EXECUTION_KEY
+        context.secrets = self.secrets
         return context
 
     @contextmanager
@@ -193,10 +194,12 @@ class Trial(Struct, frozen=True):
 
     def with_mishap(self, act: Callable[[TrialContext], object], mishap: ToolFault, at: int) -> FaultTrace:
         """Run an operation with a fault injected into tool call number `at`."""
-        outcome, error = None, None
+        outcome = None
+        error = None
         with private_folder() as temporary, monitor_activity():
             context = self._context(temporary)
-            context.mishap, context.at = mishap, at
+            context.mishap = mishap
+            context.at = at
             try:
                 outcome = act(context)
             except Exception as raised:
@@ -208,8 +211,10 @@ class Trial(Struct, frozen=True):
 def trial_steps(driver: Driver, unit: ResolvedUnit, receipt: ReceiptFacts) -> Iterator[TrialStep]:
     """Yield the supported operations in lifecycle order. `receipt` comes from an execution of the unit."""
     capabilities = driver.capabilities(unit.spec)
-    plans, verifies = cast(Plans, driver), cast(Verifies, driver)
-    inspects, removes = cast(Inspects, driver), cast(TearsDown, driver)
+    plans = cast(Plans, driver)
+    verifies = cast(Verifies, driver)
+    inspects = cast(Inspects, driver)
+    removes = cast(TearsDown, driver)
     if Capability.PLAN in capabilities:
         yield TrialStep("plan", lambda context: plans.plan(unit, context, _NO_RECEIPT), (Planned,), executed=False)
     yield TrialStep(

@@ -196,7 +196,8 @@ class Buildah:
 
 def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Path) -> list[str]:
     """Return the options of `buildah build` for one platform."""
-    spec, staged = job.spec, job.staged
+    spec = job.spec
+    staged = job.staged
     cached = bool(spec.cache_from or spec.cache_to)
     return [
         *(("--layers",) if cached else ()),
@@ -246,7 +247,8 @@ class Buildx:
 
 def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
     """Return the options of `docker buildx build`."""
-    spec, staged = job.spec, job.staged
+    spec = job.spec
+    staged = job.staged
     # The containerd image store unpacks by default, which BuildKit cannot combine with rewritten timestamps.
     output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false,rewrite-timestamp=true"
     return [
@@ -460,7 +462,8 @@ def _login_variables(job: ImageBuildJob) -> Mapping[str, str]:
     """Point docker at the unit's credentials while keeping the user's plugins and builders."""
     if job.login_file is None:
         return {}
-    variables, directory = job.context.variables, job.login_file.parent
+    variables = job.context.variables
+    directory = job.login_file.parent
     user_config = docker_directory(variables)
     with suppress(OSError):
         for entry in user_config.iterdir():

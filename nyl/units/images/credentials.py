@@ -40,7 +40,8 @@ def named_credentials(logins: Mapping[str, Login], context: ExecutionContext) ->
     """Read each registry's credentials from secrets and mask their encoded form. Raises CredentialsUnfit."""
     credentials = {}
     for host, login in logins.items():
-        username, password = context.secrets[login.username].strip(), context.secrets[login.password].strip("\r\n")
+        username = context.secrets[login.username].strip()
+        password = context.secrets[login.password].strip("\r\n")
         if not username or ":" in username:
             raise CredentialsUnfit(f"the username for {host} (secret {login.username}) is empty or contains a colon")
         if not password:
@@ -86,7 +87,8 @@ def docker_directory(variables: Mapping[str, str]) -> Path:
 
 def _auth_files(variables: Mapping[str, str], tool: str) -> list[Path]:
     """Return the builder's auth files, followed by the other builder's."""
-    home, runtime = Path(variables.get("HOME", "/")), variables.get("XDG_RUNTIME_DIR")
+    home = Path(variables.get("HOME", "/"))
+    runtime = variables.get("XDG_RUNTIME_DIR")
     docker = docker_directory(variables) / "config.json"
     files = (
         docker if tool != BUILDAH else None,
@@ -133,7 +135,8 @@ def _run_helper(helper: str, key: str, context: ExecutionContext) -> Credentials
         return None
     try:
         response = json.loads(result.stdout)
-        username, secret = str(response["Username"]), str(response["Secret"])
+        username = str(response["Username"])
+        secret = str(response["Secret"])
     except (ValueError, KeyError, TypeError):
         return None
     context.mask(secret)

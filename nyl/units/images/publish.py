@@ -96,7 +96,8 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
 
 def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
     """Check that the registry still has the receipt's image for every platform."""
-    spec, published = image_spec(unit.spec), _receipt_digests(receipt)
+    spec = image_spec(unit.spec)
+    published = _receipt_digests(receipt)
     if not published:
         return Failed(FailureCategory.EXECUTION, False, "the unit's receipt has no image artifact")
     try:
@@ -153,8 +154,10 @@ def _stored_images(context: ExecutionContext, registry: Registry) -> _StoredImag
 def _publish(
     unit: ResolvedUnit, spec: ImageSpec, context: ExecutionContext, access: _Access, stored: _StoredImages
 ) -> Outcome:
-    registry, tag = access.registry, key_tag(context.execution_key)
-    existing, intact = stored.existing, stored.intact
+    registry = access.registry
+    tag = key_tag(context.execution_key)
+    existing = stored.existing
+    intact = stored.intact
     is_forced = _is_forced(context.receipt, tag, has_image=stored.previous in intact)
     if existing and existing in intact and not is_forced and _matches_platform(existing, spec, registry):
         pushed: PushedImage | Failed | Uncertain = PushedImage(existing.digest, {})
@@ -205,7 +208,8 @@ def _build(
     """Build and push. A rebuild gets a unique tag, because the key tag may be immutable or its image's only tag."""
     tag = key_tag(context.execution_key) + (f"-{secrets.token_hex(4)}" if existing else "")
     known = existing.digest if existing and _is_complete(existing, access.registry) else None
-    epoch, staged = build_epoch(spec, context), stage(spec, context)
+    epoch = build_epoch(spec, context)
+    staged = stage(spec, context)
     with _private_directory(context.temporary / "build-secrets") as directory:
         files = {name: directory / str(number) for number, name in enumerate(spec.build_secrets)}
         for name, file in files.items():
@@ -291,7 +295,8 @@ def _open_registry(spec: ImageSpec, context: ExecutionContext, *, read_only: boo
     repository = ImageRepository(spec.repository)
     with context.stopping() as stop, _private_directory(context.temporary / "logins") as directory:
         if spec.logins is None:
-            credentials, file = own_credentials(repository.host, context, repository.path, spec.tool), None
+            credentials = own_credentials(repository.host, context, repository.path, spec.tool)
+            file = None
         else:
             logins = named_credentials(spec.logins, context)
             credentials = logins.get(repository.host)

@@ -205,7 +205,8 @@ class Transport:
         raise RegistryError(f"{self._repository.host} redirected a request more than {_MAX_REDIRECTS} times")
 
     def _send_with_retries(self, method: str, url: str, **options: Any) -> "Response":
-        stop, requested_wait = self._options.stop, 0.0
+        stop = self._options.stop
+        requested_wait = 0.0
 
         def pause(seconds: float) -> None:
             events = select.poll()
@@ -223,7 +224,8 @@ class Transport:
         return response
 
     def _send_once(self, method: str, url: str, **options: Any) -> "Response":
-        tls, is_registry = self._options.tls, urlsplit(url).netloc == self._host
+        tls = self._options.tls
+        is_registry = urlsplit(url).netloc == self._host
         skips_verification = self._is_insecure and is_registry and url.startswith("https:")
         if skips_verification:
             warnings.simplefilter("ignore", InsecureRequestWarning)

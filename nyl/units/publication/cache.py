@@ -70,7 +70,8 @@ class CompletionCache(Struct, frozen=True, dict=True):
 
     @cached_property
     def _key(self) -> str:
-        source, spec = self.source, self.spec
+        source = self.source
+        spec = self.spec
         document, _ = target_document(source.project, spec["target"])
         bindings = [fields for _, _, fields in written_bindings(document, "fromPublication")]
         carried = sorted(
@@ -89,7 +90,8 @@ class CompletionCache(Struct, frozen=True, dict=True):
     @property
     def _declarations(self) -> list[Any]:
         """The declaring files and repositories. Adding a declaration changes this value."""
-        project, tree = self.source.project, self.source.tree
+        project = self.source.project
+        tree = self.source.tree
         files = {*project.kubernetes.files, posixpath.join(project.folder, FILE_NAME)}
         entries = ((path, tree.entry(path)) for path in sorted(files))
         repositories = ((name, resource.repository) for name, resource in sorted(project.repositories.items()))

@@ -119,7 +119,8 @@ def _judge(published: TreeApplication, seen: Observation) -> list[Finding]:
     if not _is_applied(published, seen.live):
         problem = f"the cluster has no Application {name} that syncs {published.source} to {published.cluster}"
         return [Finding(name, State.WAITING, Obstacle(problem))]
-    live, revisions = seen.live[name], seen.revisions.get(name, ())
+    live = seen.live[name]
+    revisions = seen.revisions.get(name, ())
     if live.metadata.deletion_timestamp is not None:
         return [_restored(live)]
     if finding := _judge_status(published, live, revisions, is_stale=name in seen.stale):
@@ -183,7 +184,8 @@ def _judge_operation(live: LiveApplication, revisions: Collection[str]) -> Findi
 
 def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog: bool) -> Finding | None:
     """Require that the published objects are live, and that Argo CD has nothing left to do."""
-    status, automation = live.status, live.automation
+    status = live.status
+    automation = live.automation
     last = status.operation_state
     was_synced = live.synced_revision in revisions
     # An object that outlasts a sync, or that the sync policy never prunes, is kept on purpose. A removed Application

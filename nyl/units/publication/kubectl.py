@@ -24,7 +24,9 @@ _RESOURCE = "applications.v1alpha1.argoproj.io"
 """Without the version, kubectl discards its discovery cache in every call."""
 _BATCH_SIZE = 50
 """All names must fit on kubectl's command line."""
-_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS, _PAUSE_FACTOR = 0.5, 5.0, 1.3
+_FIRST_PAUSE_SECONDS = 0.5
+_LONGEST_PAUSE_SECONDS = 5.0
+_PAUSE_FACTOR = 1.3
 _ACCESS = "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
 
 
@@ -156,7 +158,8 @@ def configured_interval(settings: Mapping[str, str]) -> timedelta:
 
 def polls(context: ExecutionContext, until: float) -> Iterator[None]:
     """Yield immediately, and then after each pause, until the run is cancelled or `time.monotonic()` is `until`."""
-    pause, cancelled = _FIRST_PAUSE_SECONDS, select.poll()
+    pause = _FIRST_PAUSE_SECONDS
+    cancelled = select.poll()
     cancelled.register(context.cancellation.requested.fileno(), select.POLLIN)
     yield
     while (rest := until - time.monotonic()) > 0 and not cancelled.poll(min(pause, rest) * 1000):

@@ -204,13 +204,15 @@ class LiveApplication(Fields, frozen=True):
     @property
     def is_syncing(self) -> bool:
         """Whether an operation is in progress, or finished after the status was computed."""
-        finished, reconciled = self.status.operation_state.finished_at, self.status.reconciled_at
+        finished = self.status.operation_state.finished_at
+        reconciled = self.status.reconciled_at
         return self.operation is not None or (finished is not None and (reconciled is None or reconciled < finished))
 
     @property
     def synced_revision(self) -> str:
         """The revision of its last successful sync, or ''."""
-        last, history = self.status.operation_state, self.status.history
+        last = self.status.operation_state
+        history = self.status.history
         if last.phase == "Succeeded":
             return last.revision
         return history[-1].revision if history else ""
@@ -233,7 +235,8 @@ class LiveApplication(Fields, frozen=True):
 
 def deletion_obstacles(application: LiveApplication) -> Iterator[Obstacle]:
     """Yield the obstacles to deleting an Application, or to pruning its objects."""
-    metadata, status = application.metadata, application.status
+    metadata = application.metadata
+    status = application.status
     confirm = f"confirm the deletion with `{confirming_command(metadata.namespace, metadata.name)}`"
     protected = [resource for resource in status.resources if resource.requires_deletion_confirmation]
     if metadata.deletion_timestamp is not None:

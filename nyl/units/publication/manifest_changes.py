@@ -62,11 +62,13 @@ def destructions(resources: tuple[ResourceChange, ...]) -> tuple[str, ...]:
 def manifest_diffs(old: _Files, new: _Files) -> Iterator[str]:
     """Yield unified diffs within the size limit: changed files first, then added and removed ones."""
     paths = sorted(old.keys() | new.keys(), key=lambda path: (path not in new, path not in old, path))
-    room, omitted = _MAX_CHARACTERS, len(paths)
+    room = _MAX_CHARACTERS
+    omitted = len(paths)
     for path in paths[:_MAX_DIFFS]:
         diff = redacted_diff(path, old.get(path), new.get(path))
         if len(diff) <= room:
-            room, omitted = room - len(diff), omitted - 1
+            room = room - len(diff)
+            omitted = omitted - 1
             yield diff
     if omitted:
         yield f"{counted(omitted, 'diff')} not shown; run `nyl diff-tree` to see all changes\n"
@@ -74,7 +76,8 @@ def manifest_diffs(old: _Files, new: _Files) -> Iterator[str]:
 
 def redacted_diff(path: str, old: bytes | None, new: bytes | None) -> str:
     """Return a file's unified diff without Secret data, or a notice if it cannot be checked for Secrets."""
-    before, after = _parse(path, old), _parse(path, new)
+    before = _parse(path, old)
+    after = _parse(path, new)
     if (old is not None and before is None) or (new is not None and after is None):
         return f"{path}: diff not shown, because the file is not a single Kubernetes object\n"
     old, new = (

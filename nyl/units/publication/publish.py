@@ -112,7 +112,8 @@ def report_warnings(context: ExecutionContext, warnings: Iterable[Diagnostic]) -
     """Report warnings with their own codes, which `context.warn` would replace."""
     for warning in warnings:
         if isinstance(context, UnitContext):
-            message, fix = context.masker.mask(warning.message), context.masker.mask(warning.fix)
+            message = context.masker.mask(warning.message)
+            fix = context.masker.mask(warning.fix)
             context.warnings.append(replace(warning, message=message, fix=fix))
         else:
             context.warn(warning.message, warning.fix)
@@ -196,7 +197,8 @@ class _Publication:
         return self._describe(change)
 
     def _describe(self, change: _Change) -> Planned:
-        tree, files = change.rendering.tree, change.update.changes
+        tree = change.rendering.tree
+        files = change.update.changes
         summary = planned_change(self._unit.environment, tree, change.update)
         old = change.branch.read_many([*files.written, *files.removed, *change.update.kept])
         new = tree.contents.read_many(files.written)
@@ -218,11 +220,13 @@ class _Publication:
             return self._attempt_locked(neighbours)
 
     def _attempt_locked(self, neighbours: Sequence[Neighbour]) -> Outcome:
-        receipt, context = self._context.receipt, self._context
+        receipt = self._context.receipt
+        context = self._context
         change = self._change(receipt, neighbours)
         if isinstance(change, Failed):
             return change
-        tree, update = change.rendering.tree, change.update
+        tree = change.rendering.tree
+        update = change.update
         report_warnings(self._context, change.warnings)
         if stopped := context.confirm(lambda: self._describe(change)):
             return stopped

@@ -137,7 +137,8 @@ def _cannot_remove(problem: str, order: TeardownOrder) -> Failed | Removed:
 
 
 def _drift(published: PublishedFolder, own: IndexOwner, receipt: ReceiptFacts) -> str | None:
-    place, index = published.place, published.index
+    place = published.place
+    index = published.index
     if published.commit is None:
         return f"the branch {place} is gone"
     if index is None:

@@ -49,7 +49,8 @@ def await_removal(
 
     Return all Applications that were awaited, including the catalog's, and the last observation.
     """
-    awaited, shown = dict.fromkeys(applications), set[str]()
+    awaited = dict.fromkeys(applications)
+    shown = set[str]()
     for _ in polls(kubectl.context, until):
         try:
             status = _remaining(kubectl, awaited, catalog)

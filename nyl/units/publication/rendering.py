@@ -65,7 +65,8 @@ def render_unit(
     plan = plan_target(session, target)
     inputs = plan.inputs(open_state, UnitValues(spec.get(RELEASES, {})))
     tree = compile_plan(plan, inputs)
-    settings, policy = teardown_settings(plan, session.declarations), wait_policy(spec)
+    settings = teardown_settings(plan, session.declarations)
+    policy = wait_policy(spec)
     if policy.strategy is WaitStrategy.DELAY:
         settings = replace(settings, confirming=TreeFiles.rendered(tree).confirming)
     readiness = unmet_requirements(settings, policy)
@@ -83,7 +84,8 @@ def render_completion(answers: CompletionCache, source: SourceProject) -> Comple
 def teardown_settings(plan: TargetPlan, declarations: Declarations) -> TeardownSettings:
     """Return the settings of a target whose groups are rendered."""
     effective = plan.target
-    target, argocd = effective.target, effective.argocd
+    target = effective.target
+    argocd = effective.argocd
     orphan = ApplicationDeletionPolicy.ORPHAN
     return TeardownSettings(
         target.name,

@@ -122,7 +122,9 @@ class _Watch:
 
     def wait(self, until: float) -> Rollout:
         """Poll until there is a result, a person must act, or the time is over. Raises QueryFailed and NylError."""
-        context, rollout, shown = self._kubectl.context, None, ""
+        context = self._kubectl.context
+        rollout = None
+        shown = ""
         errors: list[Exception] = []
         for _ in polls(context, until):
             try:

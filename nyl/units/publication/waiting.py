@@ -114,10 +114,13 @@ def wait_policy(spec: Mapping[str, Any]) -> WaitPolicy:
 
 def recorded_wait(progress: Mapping[str, Any]) -> Wait:
     """Parse a stored wait. Raises ValueError if it is invalid."""
-    since, applications, confirmed = progress.get("since"), progress.get("applications"), progress.get("confirmed", "")
+    since = progress.get("since")
+    applications = progress.get("applications")
+    confirmed = progress.get("confirmed", "")
     if not isinstance(since, str) or not isinstance(confirmed, str) or not isinstance(applications, list | tuple):
         raise ValueError("`since`, `applications` or `confirmed` is missing or has the wrong type")
-    seen_in, is_unconfirmed = str(progress.get("seenIn", "")), bool(progress.get("unconfirmed"))
+    seen_in = str(progress.get("seenIn", ""))
+    is_unconfirmed = bool(progress.get("unconfirmed"))
     return Wait(Instant.parse(since), tuple(map(str, applications)), confirmed, seen_in, is_unconfirmed)
 
 

@@ -100,8 +100,10 @@ def plugin_cache_for_init(
     `exclusive`, any other runs in parallel on a private cache of symlinks, and its downloads are shared afterwards.
     Unless `readonly`, the module's lock file gets the checksums that it needs to accept the cached packages.
     """
-    cache, file = _cache(context), module / LOCK_FILE
-    used, archives = cache.with_name("plugins-used"), cache.with_name(ARCHIVES)
+    cache = _cache(context)
+    file = module / LOCK_FILE
+    used = cache.with_name("plugins-used")
+    archives = cache.with_name(ARCHIVES)
     is_overridden = not context.variables.keys().isdisjoint(cache_variables(context))
     plugins = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):

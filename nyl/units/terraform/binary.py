@@ -382,7 +382,8 @@ def _version_error(reason: str) -> TerraformError:
 
 
 def _run_version(binary: Binary, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None) -> str:
-    program, path = binary.program, binary.path
+    program = binary.program
+    path = binary.path
     try:
         return _parse_version(_version_output(binary, unit, context, folder))
     except ValueError:

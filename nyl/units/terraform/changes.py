@@ -184,7 +184,8 @@ def warn_withheld(workdir: Workdir, variables: Iterable[str]) -> None:
 
 def check_sensitive(sensitive: Mapping[str, bool], workdir: Workdir) -> None:
     """Raise TerraformError if the unit would record an output that the tool marks as sensitive."""
-    unit, program = workdir.unit, workdir.binary.program
+    unit = workdir.unit
+    program = workdir.binary.program
     exposed = sorted(name for name, output in unit.outputs.items() if sensitive.get(name) and not output.sensitive)
     if exposed:
         raise TerraformError(

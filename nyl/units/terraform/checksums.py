@@ -101,7 +101,8 @@ def keeping_archives(file: Path, archives: Path, temporary: Path) -> Iterator[No
     The tool deletes an archive once it is unpacked and has no option to keep it, so a thread links it meanwhile. If it
     misses one, the next run downloads the provider again.
     """
-    before, done = read_lock_file(file), threading.Event()
+    before = read_lock_file(file)
+    done = threading.Event()
     with tempfile.TemporaryDirectory(dir=temporary) as links:
         watcher = threading.Thread(target=_link_downloads, args=(temporary, Path(links), done), daemon=True)
         watcher.start()
@@ -139,7 +140,8 @@ def _entries(content: bytes) -> tuple[LockedProvider, ...]:
     entries = []
     for block in parse_file("lock.hcl", content).nested("provider"):
         settings = {name: constant(value) for name, value in block.attributes.items()}
-        version, hashes = settings.get("version"), settings.get("hashes", [])
+        version = settings.get("version")
+        hashes = settings.get("hashes", [])
         if len(block.labels) == 1 and isinstance(version, str) and isinstance(hashes, list):
             entry = LockedProvider(block.labels[0], version, frozenset(filter(lambda h: isinstance(h, str), hashes)))
             if re.fullmatch(r"(?:\w[\w.:+-]*/){4}", f"{entry.name}/"):  # it becomes a path
@@ -149,7 +151,8 @@ def _entries(content: bytes) -> tuple[LockedProvider, ...]:
 
 def _add_checksums(file: Path, entry: LockedProvider, checksums: Set[str | None]) -> bool:
     """Insert checksums into an entry. Return False if the file's layout is too unusual for that."""
-    content, added = file.read_bytes(), sorted(filter(None, checksums))
+    content = file.read_bytes()
+    added = sorted(filter(None, checksums))
     pattern = rb'(?ms)^\s*provider\s+"%b"\s*\{.*?^\s*hashes\s*=\s*\[' % re.escape(entry.address.encode())
     inserted = "".join(f'\n    "{each}",' for each in added).encode()
     changed = re.sub(pattern, lambda match: match[0] + inserted, content, count=1)

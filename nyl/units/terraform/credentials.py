@@ -5,7 +5,9 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from nyl.units.terraform.analysis.configuration import Module, constant
 
-_SSH, _REGISTRY, _ENCRYPTION = "SSH access", "a private registry", "state encryption"
+_SSH = "SSH access"
+_REGISTRY = "a private registry"
+_ENCRYPTION = "state encryption"
 """Services that are not a provider or backend."""
 _VARIABLES = {
     (_SSH,): ("SSH_AUTH_SOCK", "GIT_SSH", "GIT_SSH_COMMAND"),
@@ -72,7 +74,8 @@ def credential_variables(names: set[str]) -> list[str]:
 
 def unauthenticated_providers(modules: Iterable[Module]) -> list[str]:
     """Return the providers that may need a variable which `credential_variables` does not list."""
-    used, configured = set[str](), set[str]()
+    used = set[str]()
+    configured = set[str]()
     for module in modules:
         types = _providers(module)
         used.update(types.values())

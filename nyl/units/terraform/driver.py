@@ -283,7 +283,8 @@ class _Plan:
         return self.saved.partial or ("deferred changes" if is_read and not self.shown.complete else "")
 
     def without_text(self) -> Planned:
-        change, readable = self.shown.change, self.workdir.context.readable
+        change = self.shown.change
+        readable = self.workdir.context.readable
         destructions = tuple(readable(line.encode()).strip() for line in change.destructions)
         document = b"" if self.saved.is_empty else self.saved.json
         return Planned(

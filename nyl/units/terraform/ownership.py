@@ -72,12 +72,15 @@ def state_name(backend: str, settings: Mapping[str, Any], workspace: str = DEFAU
         prefix = values.pop("workspace_key_prefix")
         if workspace != DEFAULT_WORKSPACE:
             key = posixpath.normpath(f"{prefix}/{workspace}/{values['key']}").lstrip("/")
-            values["key"], workspace = key, DEFAULT_WORKSPACE
+            values["key"] = key
+            workspace = DEFAULT_WORKSPACE
     elif backend in ("cloud", "remote"):
-        name, prefix = values.pop("workspaces.name"), values.pop("workspaces.prefix", "")
+        name = values.pop("workspaces.name")
+        prefix = values.pop("workspaces.prefix", "")
         if not name and workspace == DEFAULT_WORKSPACE:  # tags or a prefix select several workspaces
             return None
-        backend, workspace = "cloud", name or prefix + workspace
+        backend = "cloud"
+        workspace = name or prefix + workspace
     parts = [f"{name}={_public(name, value)}" for name, value in values.items() if value != defaults[name]]
     if workspace != DEFAULT_WORKSPACE:
         parts.append(f"workspace={workspace}")
@@ -101,7 +104,8 @@ def declared_state(program: str, spec: Mapping[str, Any], source: ClaimSource) -
     if spec.get("terragrunt"):
         return None
     block = read_module(*source.paths[SOURCE], program).backend if SOURCE in source.paths else None
-    backend, overrides = block.name if block else spec.get("backendType"), spec.get("backend", {})
+    backend = block.name if block else spec.get("backendType")
+    overrides = spec.get("backend", {})
     workspace = spec.get("workspace") or _variable(spec, "TF_WORKSPACE") or DEFAULT_WORKSPACE
     if backend is None or REFERENCE_KEYS.intersection(overrides) or not isinstance(workspace, str):
         return None
@@ -125,7 +129,8 @@ def claim_state(workdir: "Workdir") -> str:
 
 def claim_version(workdir: "Workdir", lineage: str | None, serial: int | None) -> str:
     """Like `claim_state`, for a state whose lineage and serial are known."""
-    backend, instance = workdir.backend, f"lineage {lineage}" if lineage else ABSENT
+    backend = workdir.backend
+    instance = f"lineage {lineage}" if lineage else ABSENT
     inherited = _inherited(backend.type, _listed(workdir.unit.spec), workdir.context.variables.get)
     name = state_name(backend.type, {**inherited, **backend.settings}, workdir.workspace)
     if name is None and instance:
@@ -206,7 +211,8 @@ def _complete_connection(text: str, inherited: Mapping[str, Any]) -> str | None:
         given = {name: value.strip("'") for name, value in _KEYWORD.findall(text)}
     else:
         scheme, login, server, database, query = url.groups("")
-        host, port = re.sub(r":\d*$", "", server), re.findall(r":(\d+)$", server)
+        host = re.sub(r":\d*$", "", server)
+        port = re.findall(r":(\d+)$", server)
         given = {"host": host, "port": "".join(port), "dbname": database, "user": unquote(login.partition(":")[0])}
         given |= parse_qsl(query.removeprefix("?"))
     # PostgreSQL uses the database that is named after the user, unless another one is set.

@@ -47,7 +47,8 @@ _ERRORED_STATE = "errored.tfstate"
 _REDUNDANT_MESSAGES = ("version", "planned_change")
 """Message types that repeat the plan's output."""
 _CHANGING_ACTIONS = ("create", "update", "replace", "delete")
-_UNCHANGED, _CHANGED = 0, 2
+_UNCHANGED = 0
+_CHANGED = 2
 _MAX_PLAN_CHARACTERS = 1024 * 1024
 _VARIABLE = re.compile(r'variable "([^"]+)"')
 _HEADING = "  # "
@@ -110,7 +111,8 @@ def make_plan(
         raise TerraformError(
             f"{extra['destroy']} contains -destroy; remove it, and use `nyl teardown` to destroy a unit"
         )
-    file, held = workdir.plan_file, HeldOutput(workdir.context)
+    file = workdir.plan_file
+    held = HeldOutput(workdir.context)
     options = [*(["-destroy"] if destroy else []), *(lock_options(workdir, "plan") if lock else ["-lock=false"])]
     arguments = ("-input=false", "-no-color", "-detailed-exitcode", f"-out={file}", *options)
     result, prior, outputs = _run_plan(workdir, arguments, state, held)
@@ -152,7 +154,8 @@ def with_document(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
 
 def show_plan(workdir: Workdir, plan: SavedPlan) -> ShownPlan:
     """Read a plan and check the module's declarations against the unit. Raises TerraformError."""
-    document, context = with_document(workdir, plan).document, workdir.context
+    document = with_document(workdir, plan).document
+    context = workdir.context
 
     def mask(text: str) -> str:
         return without_secrets(context, text.encode(errors="backslashreplace"))
@@ -492,7 +495,8 @@ def _save_state(workdir: Workdir, *, interrupted: bool) -> None:
     if not interrupted and _try_push(workdir, file):
         file.unlink()
         return
-    unit, program = workdir.unit, workdir.binary.program
+    unit = workdir.unit
+    program = workdir.binary.program
     options = f"-e {unit.environment} --unit {unit.name}"
     reason = f"{program} apply could not write the state to its backend"
     try:

@@ -51,7 +51,8 @@ def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
         with ZipFile(file) as archive:
             # Only the refreshed state has the lineage and serial. Only the previous one has the stored values.
             refreshed, stored = (json.loads(archive.read(name)) for name in ("tfstate", "tfstate-prev"))
-        lineage, serial = refreshed["lineage"], refreshed["serial"]
+        lineage = refreshed["lineage"]
+        serial = refreshed["serial"]
         instances = [instance for resource in stored["resources"] for instance in resource["instances"]]
         exists = isinstance(lineage, str) and lineage != "" and isinstance(serial, int) and serial > 0
         is_absent = (lineage, serial) == ("", 0) and not instances and not stored["outputs"]

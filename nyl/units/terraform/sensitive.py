@@ -76,8 +76,10 @@ class HeldOutput:
         """Also keep standard error, for `release_errors`, and leave IDs and keys out of the progress messages."""
         context = self._context
         assert isinstance(context, UnitContext)
-        sink, self._shown = context.sink, LastLines(context.sink)
-        context.sink, self._progress = self._errors.append, Transcript(self._shown, context.masker)
+        sink = context.sink
+        self._shown = LastLines(context.sink)
+        context.sink = self._errors.append
+        self._progress = Transcript(self._shown, context.masker)
         try:
             yield
         except TerraformError:  # after a timeout or cancellation, no command can read the state
@@ -85,7 +87,8 @@ class HeldOutput:
                 self._shown(_ERRORS_WITHHELD)
             raise
         finally:
-            context.sink, self._progress = sink, None
+            context.sink = sink
+            self._progress = None
 
     def release_errors(self, result: ToolResult) -> ToolResult:
         """Show the standard error that was kept, and return the result with its last lines masked again."""
@@ -164,8 +167,10 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
 
 def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> None:
     """Mask values in text. Those in `copied` also stay out of outputs, because the tool loses track of them."""
-    context, unit = workdir.context, workdir.unit
-    hidden, secret = set(_texts(list(values))), set(_texts(list(copied)))
+    context = workdir.context
+    unit = workdir.unit
+    hidden = set(_texts(list(values)))
+    secret = set(_texts(list(copied)))
     if not hidden and not secret:
         return
     declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
@@ -174,7 +179,8 @@ def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> Non
     # A word, or a value that the module itself contains, can appear in an output without being a copy.
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")
     ordinary = {text for text in secret if text.isalpha() or source.count(text) > source.count(f'sensitive("{text}")')}
-    hidden, secret = hidden | ordinary, secret - ordinary
+    hidden = hidden | ordinary
+    secret = secret - ordinary
     if not isinstance(context, UnitContext):
         for text in hidden | secret:
             context.mask(text)

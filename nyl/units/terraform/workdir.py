@@ -197,7 +197,8 @@ class Workdir(Struct, frozen=True, dict=True):
 
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
-        argv, merged = self._argv(arguments), {**self._direct_variables, **variables}
+        argv = self._argv(arguments)
+        merged = {**self._direct_variables, **variables}
         with filtering_capture(self.context, keep):
             return self._check_result(self.context.run(argv, variables=merged, cwd=self.folder, capture_stdout=True))
 
@@ -461,7 +462,8 @@ def _use_scratch_state(workdir: Workdir) -> Workdir:
 
 
 def _warn_unpinned(workdir: Workdir, locked: frozenset[str]) -> None:
-    spec, warn = workdir.unit.spec, workdir.context.warn
+    spec = workdir.unit.spec
+    warn = workdir.context.warn
     program = "terragrunt" if workdir.terragrunt else workdir.binary.program
     if unlocked := sorted(locked_providers(workdir.folder) - locked):
         warn(

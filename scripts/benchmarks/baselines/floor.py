@@ -132,9 +132,12 @@ def parse(w, t, paths):
     mark("cat-file specs")
     docs = [yaml.load(x, L) for x in texts]
     mark("parse specs")
-    env, memo, units = Environment(cache_size=0), {}, {}
+    env = Environment(cache_size=0)
+    memo = {}
+    units = {}
     for doc in docs:
-        s, name = doc["spec"], doc["metadata"]["name"]
+        s = doc["spec"]
+        name = doc["metadata"]["name"]
         src = s["command"]
         if "{{" in src or "{%" in src or "{#" in src:
             tpl = memo.get(src)
@@ -177,7 +180,8 @@ def commit(w, ref, parent, records):
 
 
 def main():
-    op, d = sys.argv[1], os.path.abspath(sys.argv[2])
+    op = sys.argv[1]
+    d = os.path.abspath(sys.argv[2])
     if op == "lay":
         return lay(d, int(sys.argv[3]), "--distinct" in sys.argv)
     mark("start")
@@ -189,7 +193,9 @@ def main():
     if op == "plan":
         print("\n".join(f"{'run ' if u in set(todo) else 'skip'} {u}" for u in units))
     if op == "full" and todo:
-        pend, waves, ok = set(todo), [], set()
+        pend = set(todo)
+        waves = []
+        ok = set()
         while pend:
             wave = [u for u in pend if not any(x in pend for x in units[u][0])]
             waves.append(wave)
@@ -211,14 +217,16 @@ def main():
                 f"  startedAt: '2026-01-01T00:00:00Z'\n  finishedAt: '2026-01-01T00:00:01Z'\n"
             )
 
-        finished, parent = [], None
+        finished = []
+        parent = None
         with ThreadPoolExecutor(4) as ex:
             for batch in (wave[i : i + 4] for wave in waves for i in range(0, len(wave), 4)):
                 records = {u: receipt(u) for u in finished} | {u: f"started: {units[u][2]}\n" for u in batch}
                 commit(w, "refs/nyl/run", parent, records)
                 git(w, "push", "-q", "--atomic", "origin", "refs/nyl/run", f"{head}:refs/nyl/lease")
                 list(ex.map(run, batch))
-                finished, parent = batch, "refs/nyl/run^0"
+                finished = batch
+                parent = "refs/nyl/run^0"
         mark("record starts, run commands")
         commit(w, "refs/heads/state", tip, {u: receipt(u) for u in todo})
         mark("commit receipts")

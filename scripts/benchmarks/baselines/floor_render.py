@@ -82,7 +82,9 @@ def lay(d, n):
 
 
 def main():
-    op, d, opt = sys.argv[1], os.path.abspath(sys.argv[2]), set(sys.argv[3:])
+    op = sys.argv[1]
+    d = os.path.abspath(sys.argv[2])
+    opt = set(sys.argv[3:])
     if op == "lay":
         return lay(d, int(sys.argv[3]))
     mark("start")
@@ -90,10 +92,12 @@ def main():
     from jinja2 import Environment, StrictUndefined
 
     mark("import yaml, jinja2")
-    L, D = yaml.CSafeLoader, yaml.CSafeDumper
+    L = yaml.CSafeLoader
+    D = yaml.CSafeDumper
     w = os.path.join(d, "work")
     env = Environment(cache_size=0, undefined=StrictUndefined, keep_trailing_newline=True)
-    tdir, rdir = os.path.join(w, "templates"), os.path.join(w, "releases")
+    tdir = os.path.join(w, "templates")
+    rdir = os.path.join(w, "releases")
     tpls = [(f[:-5], env.from_string(open(os.path.join(tdir, f)).read())) for f in sorted(os.listdir(tdir))]
     mark("compile templates")
     rels = [yaml.load(open(os.path.join(rdir, f)).read(), L) for f in sorted(os.listdir(rdir))]

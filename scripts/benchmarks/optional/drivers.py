@@ -31,7 +31,8 @@ def _unchanged(bench: Bench) -> Iterator[Row]:
 
 
 def _first_run(bench: Bench) -> Row:
-    ours, bare = [], []
+    ours = []
+    bare = []
     for _ in range(bench.rounds * 2):
         bare.append(ByHand.lay(bench.folder / "by-hand", _FIRST).program().once())
         ours.append(TerraformWorld.terraform(bench.folder / "first", bench.nyl, _FIRST).reconcile().once())

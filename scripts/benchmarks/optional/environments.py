@@ -20,7 +20,8 @@ def environments(bench: Bench) -> Iterator[Row]:
 
 
 def _overlap(bench: Bench) -> Iterator[Row]:
-    names, log = environment_names(_ENVIRONMENTS), bench.folder / "overlap.log"
+    names = environment_names(_ENVIRONMENTS)
+    log = bench.folder / "overlap.log"
     step = ["sh", "-c", f"date +%s.%N >> '{log}'; sleep {_STEP_SECONDS}; date +%s.%N >> '{log}'"]
     unit = unit_document("Command", "app", {"command": ["/bin/true"], "plan": step, "verify": step})
     world = NylWorld.with_files(bench.folder / "overlap", bench.nyl, {"app.yaml": unit}, names)
@@ -43,7 +44,8 @@ def _durations(bench: Bench, world: NylWorld, command: str, names: Sequence[str]
 
 def _copies(bench: Bench) -> Row:
     """Identify each copy by the inode and modification time of a file that the script does not declare."""
-    names, log = environment_names(4), bench.folder / "copies.log"
+    names = environment_names(4)
+    log = bench.folder / "copies.log"
     unit = unit_document("Command", "app", {"command": ["sh", "-c", f"stat -c '%i %y' other.txt >> '{log}'"]})
     world = NylWorld.with_files(bench.folder / "copies", bench.nyl, {"app.yaml": unit, "other.txt": "other\n"}, names)
     log.write_text("")

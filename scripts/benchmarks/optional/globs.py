@@ -6,12 +6,14 @@ from scripts.benchmarks.measure import Sample, middle
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.workloads import NylWorld, unit_document
 
-_WILDCARD, _ANCHORED = "**/*.proto", "api/*.proto"
+_WILDCARD = "**/*.proto"
+_ANCHORED = "api/*.proto"
 
 
 def globs(bench: Bench) -> Iterator[Row]:
     """Plan 200 new units in a repository of 10,000 files, with an empty cache. Both globs match the same ten files."""
-    units, files = bench.units // 5, bench.units * 10
+    units = bench.units // 5
+    files = bench.units * 10
     sources = {f"src/{number // 100}/{number}.py": f"{number}\n" for number in range(files - 10)}
     sources |= {f"api/{number}.proto": f"// {number}\n" for number in range(10)}
     worlds = {

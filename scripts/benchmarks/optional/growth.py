@@ -12,10 +12,12 @@ _FACTOR = 10
 
 def growth(bench: Bench) -> Iterator[Row]:
     """Compare `--units` with ten times as many. The larger project takes minutes, so its jobs run once."""
-    units, against = bench.units * _FACTOR, f"{bench.units} units"
+    units = bench.units * _FACTOR
+    against = f"{bench.units} units"
     rounds = [dict(_jobs(bench, bench.units)) for _ in range(bench.rounds)]
     for job, large in _jobs(bench, units):
-        name, small = f"{job}, {units} units", middle([samples[job] for samples in rounds])
+        name = f"{job}, {units} units"
+        small = middle([samples[job] for samples in rounds])
         yield bench.ratio(name, large, against, small)
         yield bench.memory_ratio(name, large, against, small, _FACTOR)
 

@@ -32,9 +32,11 @@ def _create_graph(world: NylWorld) -> int:
     world.work.mkdir(parents=True)
     (world.work / "nyl.toml").touch()
     (world.work / "bench.yaml").write_text(ENVIRONMENT)
-    choice, ends = random.Random(0), dict[str, int]()
+    choice = random.Random(0)
+    ends = dict[str, int]()
     for number in range(_UNITS):
-        name, seconds = f"u{number:02}", choice.randint(1, 10)
+        name = f"u{number:02}"
+        seconds = choice.randint(1, 10)
         needs = choice.sample(sorted(ends), min(number, choice.randint(0, 2)))
         ends[name] = seconds + max((ends[need] for need in needs), default=0)
         (world.work / f"{name}.yaml").write_text(_UNIT.format(name=name, seconds=seconds, needs=needs))

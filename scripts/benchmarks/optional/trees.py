@@ -22,12 +22,14 @@ def trees(bench: Bench) -> Iterator[Row]:
 
 
 def _publications(bench: Bench, releases: int) -> Iterator[Row]:
-    colds, floors = [], []
+    colds = []
+    floors = []
     for _ in range(bench.rounds):
         floors.append(_floor(bench, releases).once())
         world = KubernetesWorld.plain(bench.folder / "trees", bench.nyl, releases)
         colds.append(world.publish().once())
-    cold, job = middle(colds), f"publish-tree, {releases} Releases"
+    cold = middle(colds)
+    job = f"publish-tree, {releases} Releases"
     yield bench.ratio(f"{job}, cold", cold, "floor_render", middle(floors))
     yield bench.count(f"memory, {job}", cold.mebibytes, 250, " MiB")
     warm = middle([world.publish().once() for _ in range(bench.rounds)])

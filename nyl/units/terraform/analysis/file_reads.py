@@ -15,7 +15,8 @@ from nyl.units.terraform.analysis.configuration import SUFFIXES, Module, parse_f
 from nyl.units.terraform.analysis.syntax import TEMPLATE, HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, is_known, to_set
 
-SYMLINK, _SUBMODULE = "120000", "160000"
+SYMLINK = "120000"
+_SUBMODULE = "160000"
 _GLOB_TOKEN = re.compile(r"\*\*/|\*\*|\[[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]", ANY: ".*"}
 _MAX_DECODED_BYTES = 32 * 1024
@@ -234,5 +235,6 @@ def _expand_braces(pattern: str) -> list[str]:
     match = re.search(r"(?<!\\)\{([^{}]*)\}", pattern)
     if match is None:
         return [pattern]
-    before, after = pattern[: match.start()], pattern[match.end() :]
+    before = pattern[: match.start()]
+    after = pattern[match.end() :]
     return [expanded for option in match[1].split(",") for expanded in _expand_braces(before + option + after)]

@@ -179,7 +179,8 @@ def _for(node: Node) -> Expression:
 
 def _template(node: Node, start: int, end: int) -> Expression:
     """Parse the template in a byte range. Literal text comes from the source because the grammar drops spaces."""
-    source, offset = node.text or b"", node.start_byte
+    source = node.text or b""
+    offset = node.start_byte
     parts: list[Expression] = []
     for child in _children(node, "template_interpolation", "template_directive"):
         if start <= child.start_byte < end:

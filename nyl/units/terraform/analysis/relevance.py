@@ -207,9 +207,11 @@ def _block_operands(block: HclBlock, outer: _Operands) -> _BlockOperands:
 
 
 def _combine(parts: Iterable[_Operands]) -> _Operands:
-    relevance, references = Relevance.NONE, frozenset[_Reference]()
+    relevance = Relevance.NONE
+    references = frozenset[_Reference]()
     for part in parts:
-        relevance, references = max(relevance, part.relevance), references | part.references
+        relevance = max(relevance, part.relevance)
+        references = references | part.references
     return _Operands(relevance, references)
 
 

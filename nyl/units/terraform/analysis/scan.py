@@ -43,7 +43,9 @@ def scan_root(
 
     `prunes` skips the arguments that cannot refer to a file, which does not change the result.
     """
-    root, listed, declared = request.root, frozenset(request.listed), frozenset(request.declared)
+    root = request.root
+    listed = frozenset(request.listed)
+    declared = frozenset(request.declared)
     reads = FileReads(tree, root, request.program, listed)
     loaded = (posixpath.join(root, ".terraform.lock.hcl"), *automatic_var_files(tree, root))
     for file in (request.path, *loaded, *version_files(tree, root, request.program)):

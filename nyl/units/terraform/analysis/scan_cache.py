@@ -204,7 +204,8 @@ def cached_scan(
     variables: RecordingVariables,
 ) -> DiscoveredInputs:
     """Return the result of `scan`, which is called only if no earlier result is valid."""
-    cache, key = tree.remember(_NAMESPACE, _ScanCache), _digest([__version__, request])
+    cache = tree.remember(_NAMESPACE, _ScanCache)
+    key = _digest([__version__, request])
     result = cache.find(key, variables)
     if result is None:
         recording = _RecordingTree(tree)

@@ -187,7 +187,8 @@ def _overlaps(label: str, names: Sequence[str]) -> bool:
 def _select_variables(
     root: RootFacts, name: str | None, groups: _Groups
 ) -> tuple[list[ArgumentFile], list[AdoptionProblem]]:
-    specific, rest = list(groups.get(name, ()) if name else ()), groups.get(None, ())
+    specific = list(groups.get(name, ()) if name else ())
+    rest = groups.get(None, ())
     missing = root.required.difference(*(file.names for file in specific))
     common = [
         file

@@ -103,7 +103,8 @@ class _Arguments:
             self._add_file(path, self.var_files, self.variables)
 
     def _add_variable(self, step: Mapping[str, Any]) -> None:
-        name, value = str(step.get("name")), step.get("value")
+        name = str(step.get("name"))
+        value = step.get("value")
         if name in ("TF_IN_AUTOMATION", "TF_INPUT"):
             return
         is_literal = isinstance(value, str) and not has_template_tags(value)
@@ -177,7 +178,8 @@ class _Arguments:
 def _deployment(
     project: Mapping[str, Any], directory: str, workflows: Mapping[str, Any], files: Mapping[str, frozenset[str]]
 ) -> Deployment:
-    name, workspace = str(project.get("name") or ""), str(project.get("workspace") or "default")
+    name = str(project.get("name") or "")
+    workspace = str(project.get("workspace") or "default")
     version = str(project.get("terraform_version") or "").removeprefix("v")
     shell = {
         "WORKSPACE": workspace,
@@ -186,7 +188,8 @@ def _deployment(
         "REPO_REL_DIR": directory or ".",
         "ATLANTIS_TERRAFORM_VERSION": version,
     }
-    arguments, workflow = _Arguments(directory, files, shell), project.get("workflow")
+    arguments = _Arguments(directory, files, shell)
+    workflow = project.get("workflow")
     stages = _mapping(workflows.get(workflow or "default"))
     for stage, default in (("plan", ["init", "plan"]), ("apply", [])):
         for step in _list(_mapping(stages.get(stage)).get("steps")) or default:
@@ -215,7 +218,8 @@ def _problems(
     project: Mapping[str, Any], workflows: Mapping[str, Any], arguments: _Arguments, version: str
 ) -> Iterator[AdoptionProblem]:
     fix = "set the equivalent spec.varFiles, spec.variables, spec.backendFiles, spec.backend and spec.env"
-    workflow, workspace = project.get("workflow"), arguments.workspace or arguments.shell["WORKSPACE"]
+    workflow = project.get("workflow")
+    workspace = arguments.workspace or arguments.shell["WORKSPACE"]
     if workflow not in (None, "default", *workflows):
         yield question(f"Which arguments does the workflow {workflow} pass? It is defined on the Atlantis server.", fix)
     if arguments.unknown:

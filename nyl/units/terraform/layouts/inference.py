@@ -155,7 +155,8 @@ def _atlantis_deployments(
 
 def _project_environments(project: Deployment, place: EnvironmentDirectory | None, *, is_only: bool) -> Iterator[str]:
     """Yield the environments that a project's settings name, the most reliable one first."""
-    workspace, name = project.settings.get("workspace", "default"), project.project.name if project.project else ""
+    workspace = project.settings.get("workspace", "default")
+    name = project.project.name if project.project else ""
     if place and is_only:
         yield place.environment
     paths = [

@@ -113,7 +113,8 @@ def without_environment(pattern: str) -> str:
 def _environment_directory(
     path: tuple[str, ...], children: dict[tuple[str, ...], set[str]]
 ) -> EnvironmentDirectory | None:
-    parts, names = list(path), []
+    parts = list(path)
+    names = []
     for depth, name in enumerate(path):
         is_contained = depth > 0 and path[depth - 1].lower() in CONTAINERS
         if word := _stage_in(name, children[path[:depth]] - {name}, is_contained=is_contained):
@@ -123,14 +124,16 @@ def _environment_directory(
         unusual = [depth for depth in range(len(path)) if words(path[depth]) and _is_unusual(path, depth, children)]
         if not unusual:
             return None
-        names, parts[unusual[0]] = [as_name(words(path[unusual[0]]))], "*"
+        names = [as_name(words(path[unusual[0]]))]
+        parts[unusual[0]] = "*"
     conflict = next((name for name in names if is_production(name) != is_production(names[-1])), None)
     return EnvironmentDirectory(names[-1], "/".join(parts), conflict)
 
 
 def _stage_in(name: str, siblings: Collection[str], *, is_contained: bool) -> str | None:
     """Return the word that names a directory's environment. `dev-desktops` has none, unless `prod-*` exists."""
-    own, clear = words(name), clear_stages(name)
+    own = words(name)
+    clear = clear_stages(name)
     for word in reversed(clear or stages(name)):
         if is_contained or (clear and (word == own[-1] or stage(word) == PRODUCTION)):
             return word

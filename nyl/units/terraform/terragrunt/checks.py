@@ -62,7 +62,8 @@ def config_problems(config: TerragruntConfig, program: str) -> Iterator[tuple[st
         yield problem, "write the current value as a literal, because nyl runs in a temporary checkout"
     selecting: set[str] = set()
     for location, get in config.blocks("terraform", "extra_arguments"):
-        commands, arguments = set(strings(get("commands"))), options_in(" ".join(strings(get("arguments"))))
+        commands = set(strings(get("commands")))
+        arguments = options_in(" ".join(strings(get("arguments"))))
         names = _variable_names(get("env_vars"))
         has_files = get("required_var_files") or get("optional_var_files")
         has_variables = has_files or any(name.startswith("TF_VAR_") for name in names)
@@ -83,7 +84,8 @@ def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
         if has_name(config.setting(name)):
             yield Location(config.path), f"`{name}`"
     for location, get in config.blocks("remote_state")[-1:]:
-        kind, settings = get("backend"), get("config")
+        kind = get("backend")
+        settings = get("config")
         if has_name(settings) or _selects_by_location(kind, elements(settings)):
             yield location, "`remote_state`"
     for location, get in config.blocks("generate"):

@@ -63,7 +63,8 @@ def _run_own(settings: dict[str, Any], arguments: list[str]) -> int:
     # nyl signals the whole process group. Passing on Terragrunt's copy would make the tool exit without saving state.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
-    file, command = Path(settings["records"], CALL), settings["command"]
+    file = Path(settings["records"], CALL)
+    command = settings["command"]
     call = _describe(arguments, settings["root"])
     if command == "plan":
         file.with_name(_PLAN).write_text(json.dumps(call), "utf-8")
@@ -121,7 +122,8 @@ def for_saved_plan(
 
     `shared` are the variables that one expression sets for both commands, and `options` those that affect a plan.
     """
-    inputs, planned = _inputs(call), _inputs(plan)
+    inputs = _inputs(call)
+    planned = _inputs(plan)
     # For a saved plan, Terragrunt removes `-var` and `-var-file` but leaves a value that is a separate word.
     *pairs, (_, plan_file) = pairwise(["", *call["arguments"]])
     kept = [word for previous, word in pairs if word.startswith("-") or _TAKES_VALUE.fullmatch(previous)]

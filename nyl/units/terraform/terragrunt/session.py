@@ -63,8 +63,11 @@ class TerragruntSession:
     """The Terragrunt commands of one operation on the unit in `directory`. Raises TerraformError or OSError."""
 
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
-        self._context, self._binary, self._directory = context, binary, directory
-        self._root, self._records = checkout_root(context), context.temporary / "terragrunt"
+        self._context = context
+        self._binary = binary
+        self._directory = directory
+        self._root = checkout_root(context)
+        self._records = context.temporary / "terragrunt"
         self.config = read_config(unit.spec, context)
         if not (self._root / self.config.path).is_file():
             raise TerraformError("the directory in spec.source.path contains no terragrunt.hcl", FailureCategory.START)
@@ -213,7 +216,8 @@ class TerragruntSession:
         result = run(command)
         with suppress(OSError, ValueError):
             call = json.loads(file.read_bytes())
-            self.folder, self.variables = Path(call["directory"]), call["variables"]
+            self.folder = Path(call["directory"])
+            self.variables = call["variables"]
             return result, call
         return result, None
 

@@ -182,7 +182,9 @@ class _File(Scope):
     def __init__(
         self, config: TerragruntConfig, path: str, owner: "_File | None" = None, readers: tuple[str, ...] = ()
     ) -> None:
-        self._config, self._path, self._readers = config, path, (*readers, path)
+        self._config = config
+        self._path = path
+        self._readers = (*readers, path)
         self.owner: _File = owner or self
         self.merge_strategy: Value = "shallow"
         self._directory = posixpath.normpath(f"{CLONE}/{posixpath.dirname(self.owner._path)}")
@@ -263,7 +265,8 @@ class _File(Scope):
 
     def _call(self, name: str, line: int, operands: Sequence[Expression], frame: Frame) -> Value:
         self._config.functions.add(name)
-        location, unit = Location(frame.files[-1], line), self._reads.absolute(".")
+        location = Location(frame.files[-1], line)
+        unit = self._reads.absolute(".")
         functions: Mapping[str, Callable[..., Value]] = {
             "find_in_parent_folders": self._find_in_parents,
             "formatlist": _format_list,
@@ -332,7 +335,8 @@ class _File(Scope):
         return posixpath.normpath(f"{CLONE}/{next(included, self).module.directory}")
 
     def _find_in_parents(self, name: str = UNIT_FILES[0], fallback: Value = FAILURE) -> Value:
-        directory, tree = self._directory, self._reads.tree
+        directory = self._directory
+        tree = self._reads.tree
         if ANY in name:
             return ANY
         while directory != CLONE:

@@ -29,7 +29,8 @@ def discover_terragrunt_inputs(
         return DiscoveredInputs()
     config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
     config.add_mentioned_files()
-    reads, location = config.reads, Location(config.path)
+    reads = config.reads
+    location = Location(config.path)
     # Terragrunt copies the unit's files into the module, even if `spec.files` omits them.
     copied = (path for path in tree.files(directory, recursive=False) if not path.endswith(".md"))
     for path in (*copied, *version_files(tree, directory, program), *version_files(tree, directory, "terragrunt")):
