@@ -10,7 +10,8 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.engine.execution.work import AnyOutcome, RunFacts
+from nyl.engine.execution.agenda import AnyOutcome
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Event
 from nyl.engine.model.references import Dependent, dependency_order
 from nyl.engine.prepare.checkouts import SlotLayout, UnitCheckouts

@@ -7,8 +7,9 @@ from typing import Any
 from unittest.mock import patch
 
 from nyl.engine.commands.reconcile import ReconcileRun
+from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.scheduler import Scheduler
-from nyl.engine.execution.work import RunFacts, RunOutcome
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.removal.teardowns import LifecycleWork

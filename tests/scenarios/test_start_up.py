@@ -38,7 +38,7 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
     assert not own & {
         "nyl.state.leasing",
         "nyl.engine.execution.scheduler",
-        "nyl.engine.execution.queues",
+        "nyl.engine.execution.unit_agendas",
         "nyl.units.execution",
     }
     assert len(own) <= MOST_MODULES_OF_A_PLAN

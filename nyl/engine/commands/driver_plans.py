@@ -12,7 +12,7 @@ from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.system import SpooledText
-from nyl.engine.execution.work import RunFacts, desired_document
+from nyl.engine.execution.records import RunFacts, desired_document
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts

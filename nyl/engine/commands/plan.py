@@ -21,8 +21,9 @@ from nyl.engine.commands.driver_plans import (
     withheld_warnings,
 )
 from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
+from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.execution.records import RunFacts, step_warnings
 from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
-from nyl.engine.execution.work import RunFacts, RunOutcome, step_warnings
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import (
     PlanRequest,

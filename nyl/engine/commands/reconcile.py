@@ -15,6 +15,7 @@ from nyl.core.diagnostics import NylError, Severity
 from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
 from nyl.engine.commands.deferred_teardowns import approvals_in_scope, finish_teardowns, first_pass
+from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.approvals import (
     Approvable,
     bind_approvals,
@@ -24,9 +25,15 @@ from nyl.engine.execution.approvals import (
 )
 from nyl.engine.execution.claims import claim_warnings
 from nyl.engine.execution.executor import UnitExecutor, open_executor
-from nyl.engine.execution.queues import Executions, Inspections, alternate_agendas, discard_inconclusive, resolve_again
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.scheduler import Scheduler
-from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome
+from nyl.engine.execution.unit_agendas import (
+    Executions,
+    Inspections,
+    alternate_agendas,
+    discard_inconclusive,
+    resolve_again,
+)
 from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, environments_needed

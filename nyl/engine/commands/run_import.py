@@ -15,8 +15,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.unit_reports import imported_report
-from nyl.engine.execution.work import RunFacts
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.declaration_history import RenameHistory
 from nyl.engine.prepare.environment import PreparedEnvironment

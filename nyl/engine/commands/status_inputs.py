@@ -12,7 +12,7 @@ from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
-from nyl.engine.execution.executor import KeyInputs
+from nyl.engine.execution.fingerprints import KeyInputs
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote

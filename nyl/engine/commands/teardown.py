@@ -14,10 +14,11 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
+from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.approvals import Approvable, bind_approvals, check_named, find_approvers
 from nyl.engine.execution.executor import UnitExecutor
+from nyl.engine.execution.records import RunFacts, audit_details
 from nyl.engine.execution.unit_reports import condition_warnings, imported_report, why_not_started
-from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome, audit_details
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import TeardownRequest, no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport

@@ -20,7 +20,8 @@ from nyl.core import faults
 from nyl.core.clock import Clock, Instant
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.engine.execution.work import Agenda, AnyOutcome, Ended, RunFacts, RunOutcome, Started, approvals_of
+from nyl.engine.execution.agenda import Agenda, AnyOutcome, Ended, RunOutcome, Started
+from nyl.engine.execution.records import RunFacts, approvals_of
 from nyl.engine.model.events import Listener, UnitEnded, UnitStarted, WaveStarted
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import LimitExceeded

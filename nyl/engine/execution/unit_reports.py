@@ -13,8 +13,9 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, CommandLine, Sentence
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.execution.approvals import approval_warnings
-from nyl.engine.execution.work import Ended, RunOutcome, changes_of
+from nyl.engine.execution.records import changes_of
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy

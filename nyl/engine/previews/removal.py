@@ -13,8 +13,9 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
 from nyl.engine.commands.teardown import TeardownConclusion, TeardownRun
+from nyl.engine.execution.agenda import Agenda
 from nyl.engine.execution.executor import UnitExecutor
-from nyl.engine.execution.work import Agenda, RunFacts
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.activity import PreviewReport
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind

@@ -9,7 +9,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.execution.work import Ended, RunFacts, condition_checkpoint
+from nyl.engine.execution.agenda import Ended
+from nyl.engine.execution.records import RunFacts, condition_checkpoint
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.declarations import RecordedKinds, policy_of

@@ -10,8 +10,8 @@ from nyl.core.exits import Exit
 from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
-from nyl.engine.execution.work import RunOutcome
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.removal.dependents import are_local

@@ -8,8 +8,9 @@ from msgspec import Struct, field
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.claims import ClaimGuard, FindClaims
-from nyl.engine.execution.work import Ended, RunFacts, RunOutcome, Started, Unblocked
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.recorded_units import CurrentDirectory, RecordedUnit
@@ -80,7 +81,7 @@ from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
 if TYPE_CHECKING:
     from nyl.engine.execution.executor import UnitExecutor
-    from nyl.engine.execution.queues import ReadRecorded
+    from nyl.engine.execution.unit_agendas import ReadRecorded
     from nyl.engine.removal.preview_teardowns import PreviewTeardowns
 
 

@@ -12,19 +12,10 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.attestation_reports import AttestationReports
-from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.unit_reports import (
-    RunEnd,
-    condition_warnings,
-    resolution_errors,
-    run_verdict,
-    unit_order,
-    why_not_started,
-)
-from nyl.engine.execution.work import (
+from nyl.engine.execution.records import (
     RunFacts,
-    RunOutcome,
     audit_details,
     changed_without_running,
     desired_document,
@@ -33,6 +24,15 @@ from nyl.engine.execution.work import (
     new_artifacts,
     step_warnings,
     with_secret_ranges,
+)
+from nyl.engine.execution.recreations import recreation_warnings
+from nyl.engine.execution.unit_reports import (
+    RunEnd,
+    condition_warnings,
+    resolution_errors,
+    run_verdict,
+    unit_order,
+    why_not_started,
 )
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment

@@ -15,7 +15,7 @@ from nyl.core.canonical import digest
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
-from nyl.engine.execution.executor import Fingerprints, KeyInputs
+from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause

@@ -17,9 +17,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Sentence, command, preview_command
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.executor import UnitExecutor, open_executor
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.scheduler import Scheduler
-from nyl.engine.execution.work import Agenda, RunFacts, RunOutcome
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation

@@ -8,10 +8,11 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.attestation_reports import AttestationReports
 from nyl.engine.execution.claims import claim_warnings
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.unit_reports import resolution_errors
-from nyl.engine.execution.work import RunFacts, RunOutcome
 from nyl.engine.model.results import Leaving
 from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.declaration_history import RenameHistory

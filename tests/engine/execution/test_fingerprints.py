@@ -11,7 +11,7 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.engine.execution.executor import Fingerprints, KeyInputs
+from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
 from nyl.engine.prepare.checkouts import SlotPool, plan_checkouts
 from nyl.engine.prepare.units import CheckedUnit
 from tests.engine.builders import check, output, unit

@@ -9,7 +9,8 @@ from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
-from nyl.engine.execution.work import AnyOutcome, RunFacts, RunOutcome
+from nyl.engine.execution.agenda import AnyOutcome, RunOutcome
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect, Result
 from nyl.engine.rules.lifecycle import mark_in_progress

@@ -8,7 +8,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit, worst
-from nyl.engine.execution.work import RunOutcome
+from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.model.results import Result
 from nyl.engine.run.run import EarlyEnd
 

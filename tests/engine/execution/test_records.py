@@ -7,7 +7,7 @@ import pytest
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
-from nyl.engine.execution.work import (
+from nyl.engine.execution.records import (
     RunFacts,
     changed_without_running,
     condition_checkpoint,

@@ -1,20 +1,18 @@
-"""Define the work that the scheduler runs, and the records of its start and result.
+"""Build what a run stores about its units: desired documents, receipts, conditions and audit records."""
 
-Executions, inspections and teardowns each implement `Agenda`, so that one scheduler serves all three.
-"""
-
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import Protocol, Self
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Self
 
 from msgspec import Struct
 
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import Diagnostic
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
-from nyl.engine.model.results import Explanation, Result
+from nyl.engine.execution.agenda import Ended
+from nyl.engine.model.results import Explanation
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.step_files import StepFiles
@@ -27,7 +25,6 @@ from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
 from nyl.git.worktree.status import is_snapshot_ref
 from nyl.state.model.attestations import Subject
 from nyl.state.model.coordination import Checkpoint
@@ -46,42 +43,10 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.snapshot import former_names
 from nyl.units.outcomes import (
-    AwaitingApproval,
     Failed,
-    FailureCategory,
-    InspectOutcome,
-    NotApplied,
-    Outcome,
-    Removed,
     Succeeded,
-    TeardownOutcome,
     Uncertain,
-    Unknown,
-    Waiting,
 )
-
-AnyOutcome = Outcome | TeardownOutcome | InspectOutcome
-
-
-class Started(Struct, frozen=True):
-    """A unit to dispatch: its start record, the reason to run it, and the function to call."""
-
-    environment: str
-    unit: CheckedUnit
-    document: DesiredUnit
-    decision: Decision
-    run: Callable[[], AnyOutcome]
-    changed: Explanation | None = None
-
-
-class Unblocked(Struct):
-    """The units that no longer wait for another unit."""
-
-    ready: list[str] = []
-    deferred: dict[str, Callable[[], None]] = {}
-    """Units to decide on after the next push, each with an evaluation to run in a slot first."""
-    stops: bool = False
-    """Whether no more units may start, because one awaits approval under --fail-fast."""
 
 
 class RunFacts(Struct, frozen=True):
@@ -117,114 +82,6 @@ class RunFacts(Struct, frozen=True):
     def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
         """Return the facts of a run that is only predicted, and so has no run ID."""
         return cls(environment, "", source.commit, source.revision, read_desired)
-
-
-class Ended(Struct, frozen=True):
-    """The outcome and duration of an execution, teardown or inspection."""
-
-    started: Started
-    outcome: AnyOutcome
-    began_at: Instant
-    ended_at: Instant
-    seconds: float
-
-    @property
-    def unit(self) -> str:
-        """The unit's name."""
-        return self.started.unit.name
-
-    @property
-    def is_denied(self) -> bool:
-        """Whether a policy denied the plan."""
-        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.POLICY
-
-    @property
-    def is_misunderstood(self) -> bool:
-        """Whether a withheld variable, such as one with `-target`, shows that the operator meant something else."""
-        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
-
-    @property
-    def result(self) -> Result:
-        """The outcome as a result."""
-        match self.outcome:
-            case Succeeded():
-                decision = self.started.decision
-                return Result.RECOVERED if decision.recovering or decision.inspecting else Result.EXECUTED
-            case Removed():
-                return Result.REMOVED
-            case Waiting():
-                return Result.TEARING_DOWN
-            case Uncertain() | Unknown() | NotApplied():
-                return Result.UNCERTAIN
-            case AwaitingApproval():
-                return Result.AWAITING_APPROVAL
-            case Failed():
-                return Result.FAILED
-
-    @property
-    def error(self) -> str:
-        """The reason the unit did not complete; empty on success."""
-        match self.outcome:
-            case Succeeded() | Removed():
-                return ""
-            case Waiting() | Uncertain() | LimitExceeded():
-                return self.outcome.reason
-            case Unknown():
-                return f"an inspection could not determine its effects: {self.outcome.reason}"
-            case AwaitingApproval():
-                return digest_mismatch_reason(self.outcome.digest)
-            case NotApplied():
-                return "an inspection found no effects, so the unit can run again"
-            case Failed():
-                return self.outcome.message
-
-
-class RunOutcome(Struct):
-    """A run's progress and results, in dispatch order."""
-
-    dispatched: list[str] = []
-    ended: dict[str, Ended] = {}
-    stopped_by: str | None = None
-    """The unit after whose failure --fail-fast stopped the run."""
-    cancelled: bool = False
-    expired: bool = False
-    """Whether the lease passed its deadline, after which no unit may start."""
-    interruption: NylError | None = None
-    """The error that prevented further writes, such as a lost lease."""
-    unrecorded: dict[str, Checkpoint] = {}
-    """Results that have not been pushed."""
-
-
-class Agenda(Protocol):
-    """A source of work for the scheduler. Used only from the run's thread."""
-
-    @property
-    def ledger(self) -> Ledger:
-        """The units' current documents and results."""
-
-    def total(self, ended: Collection[str]) -> int:
-        """Return the total number of units, for progress output."""
-
-    def ready(self, ended: Collection[str]) -> list[str]:
-        """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
-
-    def advance(self, name: str) -> Unblocked:
-        """Decide on a unit that finished, was held or was evaluated, and on the units that waited only for it.
-
-        Results may still be unpushed, so slow work must be deferred.
-        """
-
-    def converges(self, name: str) -> bool:
-        """Return whether a ready unit is safe to run again after a crash."""
-
-    def begin(self, name: str) -> Started:
-        """Return a unit's start record and the function to call after the record is pushed."""
-
-    def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return the checkpoint for a finished unit."""
-
-    def renew(self, names: Iterable[str]) -> None:
-        """Update all decisions that finished or held units affect. Called while none is running."""
 
 
 def desired_document(

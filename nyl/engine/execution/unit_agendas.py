@@ -11,14 +11,10 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.claims import ClaimGuard
-from nyl.engine.execution.work import (
-    Agenda,
-    Ended,
+from nyl.engine.execution.records import (
     RunFacts,
-    RunOutcome,
-    Started,
-    Unblocked,
     approval_of,
     changes_of,
     condition_checkpoint,

@@ -1,0 +1,167 @@
+"""Define the interface between the scheduler and the work that it runs.
+
+An agenda tells the scheduler which units may start, and turns their outcomes into checkpoints. Executions, inspections
+and teardowns each implement `Agenda`, so that one scheduler serves all three.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from typing import Protocol
+
+from msgspec import Struct
+
+from nyl.core.clock import Instant
+from nyl.core.diagnostics import NylError
+from nyl.engine.model.results import Explanation, Result
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.rules.decision import Decision
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
+from nyl.state.model.coordination import Checkpoint
+from nyl.state.model.documents import (
+    DesiredUnit,
+)
+from nyl.units.outcomes import (
+    AwaitingApproval,
+    Failed,
+    FailureCategory,
+    InspectOutcome,
+    NotApplied,
+    Outcome,
+    Removed,
+    Succeeded,
+    TeardownOutcome,
+    Uncertain,
+    Unknown,
+    Waiting,
+)
+
+AnyOutcome = Outcome | TeardownOutcome | InspectOutcome
+
+
+class Started(Struct, frozen=True):
+    """A unit to dispatch: its start record, the reason to run it, and the function to call."""
+
+    environment: str
+    unit: CheckedUnit
+    document: DesiredUnit
+    decision: Decision
+    run: Callable[[], AnyOutcome]
+    changed: Explanation | None = None
+
+
+class Unblocked(Struct):
+    """The units that no longer wait for another unit."""
+
+    ready: list[str] = []
+    deferred: dict[str, Callable[[], None]] = {}
+    """Units to decide on after the next push, each with an evaluation to run in a slot first."""
+    stops: bool = False
+    """Whether no more units may start, because one awaits approval under --fail-fast."""
+
+
+class Ended(Struct, frozen=True):
+    """The outcome and duration of an execution, teardown or inspection."""
+
+    started: Started
+    outcome: AnyOutcome
+    began_at: Instant
+    ended_at: Instant
+    seconds: float
+
+    @property
+    def unit(self) -> str:
+        """The unit's name."""
+        return self.started.unit.name
+
+    @property
+    def is_denied(self) -> bool:
+        """Whether a policy denied the plan."""
+        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.POLICY
+
+    @property
+    def is_misunderstood(self) -> bool:
+        """Whether a withheld variable, such as one with `-target`, shows that the operator meant something else."""
+        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
+
+    @property
+    def result(self) -> Result:
+        """The outcome as a result."""
+        match self.outcome:
+            case Succeeded():
+                decision = self.started.decision
+                return Result.RECOVERED if decision.recovering or decision.inspecting else Result.EXECUTED
+            case Removed():
+                return Result.REMOVED
+            case Waiting():
+                return Result.TEARING_DOWN
+            case Uncertain() | Unknown() | NotApplied():
+                return Result.UNCERTAIN
+            case AwaitingApproval():
+                return Result.AWAITING_APPROVAL
+            case Failed():
+                return Result.FAILED
+
+    @property
+    def error(self) -> str:
+        """The reason the unit did not complete; empty on success."""
+        match self.outcome:
+            case Succeeded() | Removed():
+                return ""
+            case Waiting() | Uncertain() | LimitExceeded():
+                return self.outcome.reason
+            case Unknown():
+                return f"an inspection could not determine its effects: {self.outcome.reason}"
+            case AwaitingApproval():
+                return digest_mismatch_reason(self.outcome.digest)
+            case NotApplied():
+                return "an inspection found no effects, so the unit can run again"
+            case Failed():
+                return self.outcome.message
+
+
+class RunOutcome(Struct):
+    """A run's progress and results, in dispatch order."""
+
+    dispatched: list[str] = []
+    ended: dict[str, Ended] = {}
+    stopped_by: str | None = None
+    """The unit after whose failure --fail-fast stopped the run."""
+    cancelled: bool = False
+    expired: bool = False
+    """Whether the lease passed its deadline, after which no unit may start."""
+    interruption: NylError | None = None
+    """The error that prevented further writes, such as a lost lease."""
+    unrecorded: dict[str, Checkpoint] = {}
+    """Results that have not been pushed."""
+
+
+class Agenda(Protocol):
+    """A source of work for the scheduler. Used only from the run's thread."""
+
+    @property
+    def ledger(self) -> Ledger:
+        """The units' current documents and results."""
+
+    def total(self, ended: Collection[str]) -> int:
+        """Return the total number of units, for progress output."""
+
+    def ready(self, ended: Collection[str]) -> list[str]:
+        """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
+
+    def advance(self, name: str) -> Unblocked:
+        """Decide on a unit that finished, was held or was evaluated, and on the units that waited only for it.
+
+        Results may still be unpushed, so slow work must be deferred.
+        """
+
+    def converges(self, name: str) -> bool:
+        """Return whether a ready unit is safe to run again after a crash."""
+
+    def begin(self, name: str) -> Started:
+        """Return a unit's start record and the function to call after the record is pushed."""
+
+    def checkpoint(self, ended: Ended) -> Checkpoint:
+        """Return the checkpoint for a finished unit."""
+
+    def renew(self, names: Iterable[str]) -> None:
+        """Update all decisions that finished or held units affect. Called while none is running."""
