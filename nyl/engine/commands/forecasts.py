@@ -43,7 +43,7 @@ from nyl.engine.rules.execution_key import (
 )
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.run.reviews import OwnInputs, own_inputs
+from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait
 from nyl.project.resources import DriftRepair

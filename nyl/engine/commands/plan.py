@@ -63,7 +63,7 @@ from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_renam
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
-from nyl.engine.run.reviews import OwnInputs, own_inputs
+from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.project.resources import Enforcement, Environment
 from nyl.project.units import UnitAddress

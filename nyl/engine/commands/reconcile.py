@@ -55,7 +55,9 @@ from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.teardown import Permissions, TeardownStatus
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
+from nyl.engine.run.newer_tip import check_tip
+from nyl.engine.run.own_inputs import OwnInputs, own_inputs
+from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run, cancelled_before_start_error
 from nyl.engine.run.survey import resolve_environment
 from nyl.engine.run.transaction import Prelude, Transaction

@@ -37,7 +37,9 @@ from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.conclusion import Conclusion
-from nyl.engine.run.reviews import OwnInputs, check_tip, limit_work, own_inputs
+from nyl.engine.run.newer_tip import check_tip
+from nyl.engine.run.own_inputs import OwnInputs, own_inputs
+from nyl.engine.run.reviews import limit_work
 from nyl.state.model.snapshot import StateSnapshot
 
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)

@@ -24,7 +24,9 @@ GUARDS: dict[str, str] = {
     "rules/permissions": "",
     "rules/reviewed_plan": "",
     "execution/approvals": "approval_warnings _no_effect_reason _no_effect_warning _approval_warning",
-    "run/reviews": "warnings",
+    "run/reviews": "",
+    "run/own_inputs": "",
+    "run/newer_tip": "warnings",
     # Promotions
     "rules/versions": "",
     "rules/attestations": "driver_retest_commands retest_step preview_retest rerun_advice describe_unmet unmet_remedy",

@@ -6,7 +6,8 @@ from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.run.reviews import NewerTip, own_inputs
+from nyl.engine.run.newer_tip import NewerTip
+from nyl.engine.run.own_inputs import own_inputs
 from tests.engine.builders import Estate
 from tests.git.building import PatientClock
 from tests.support.worlds.declarations import from_unit
