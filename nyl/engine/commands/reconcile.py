@@ -60,7 +60,7 @@ from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run, cancelled_before_start_error
 from nyl.engine.run.survey import resolve_environment
-from nyl.engine.run.transaction import Prelude, Transaction
+from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.engine.run.unit_options import unit_option_errors
 from nyl.git.partial_clones import hand_over
 from nyl.git.remote.remotes import Remote
@@ -75,7 +75,7 @@ def reconcile(
     workspace: Workspace,
     request: ReconcileRequest,
     lookup: ApproverLookup | None = None,
-    prelude: Prelude | None = None,
+    on_lease: LeaseHook | None = None,
 ) -> Report:
     """Run every selected environment, even after one fails, and return a combined report.
 
@@ -98,7 +98,7 @@ def reconcile(
         # A single run checks --unit and --approve before its first unit, without a second read of the state.
         checks_first = len(invocation.order) > 1 or request.deletions.teardown_of
         errors = unit_option_errors(invocation, request, approvals) if checks_first else ()
-        reconciler = _Reconciler(invocation, named, approvals, approvers, plans, shown, prelude)
+        reconciler = _Reconciler(invocation, named, approvals, approvers, plans, shown, on_lease)
         sections = errors or reconciler.run_all(request)
     return Report(ReportKind.RECONCILE, sections)
 
@@ -119,7 +119,7 @@ class ReconcileRun(Run):
         plan: ReviewedPlan | None = None,
         handover: Handover | None = None,
         shown: Mapping[str, list[Consent]] | None = None,
-        prelude: Prelude | None = None,
+        on_lease: LeaseHook | None = None,
     ) -> None:
         workspace = invocation.workspace
         store = invocation.states.store(prepared.environment)
@@ -136,7 +136,7 @@ class ReconcileRun(Run):
             source.commit,
             archive=archive,
             handover=handover,
-            prelude=prelude,
+            on_lease=on_lease,
         )
         super().__init__(
             invocation, request, transaction, RecordedUnits(workspace, prepared.name, store.access.repository)
@@ -409,7 +409,7 @@ class _Reconciler(Struct, dict=True):
     approvers: Mapping[str, Approver]
     plans: Mapping[str, ReviewedPlan]
     shown: Mapping[str, Mapping[str, list[Consent]]] | None
-    prelude: Prelude | None
+    on_lease: LeaseHook | None
     preceding: dict[str, UpstreamOutcome] = {}
     completed: dict[str, EnvironmentReport] = {}
     """The sections of the runs that recorded their results."""
@@ -508,7 +508,7 @@ class _Reconciler(Struct, dict=True):
             plan=self.plans.get(name),
             handover=self._handover,
             shown=None if self.shown is None else self.shown.get(name, {}),
-            prelude=self.prelude,
+            on_lease=self.on_lease,
         )
 
     def _next_lease(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:

@@ -102,7 +102,7 @@ class _Removal(TeardownRun):
         expired_only: bool,
     ) -> None:
         super().__init__(invocation, request, environment, Approvals(), None)
-        self._transaction = replace(self._transaction, prelude=self._expire)
+        self._transaction = replace(self._transaction, on_lease=self._expire)
         self._expired_only = expired_only
         self.refused = dict(refused)
         self._corrected: Mapping[str, DesiredUnit] = {}

@@ -106,7 +106,7 @@ class StateChange(Struct, frozen=True):
 Decide = Callable[[StateSnapshot, Actor], StateChange]
 """Returns the change for a snapshot, or raises NylError to write nothing."""
 
-Prelude = Callable[["Transaction", "Session"], None]
+LeaseHook = Callable[["Transaction", "Session"], None]
 """Runs first under the lease, and may amend the state or raise NylError."""
 
 
@@ -127,7 +127,7 @@ class Transaction(Struct, frozen=True):
     """Commits to keep in the state's history, such as a worktree snapshot."""
     run: str = field(default_factory=new_id)
     handover: "Handover | None" = None
-    prelude: "Prelude | None" = None
+    on_lease: "LeaseHook | None" = None
 
     @property
     def request(self) -> "RunRequest":
@@ -176,8 +176,8 @@ class Transaction(Struct, frozen=True):
         """Take the lease, and abandon it if the block raises. Otherwise the block's last write releases it."""
         session = self.take(progress)
         try:
-            if self.prelude is not None:
-                self.prelude(self, session)
+            if self.on_lease is not None:
+                self.on_lease(self, session)
             yield session
         # Also on KeyboardInterrupt, so that the next run need not wait for the lease to expire.
         except BaseException:
