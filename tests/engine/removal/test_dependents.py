@@ -1,4 +1,4 @@
-"""The units of other environments that stop the teardown of a producer."""
+"""The units that delay or stop the teardown of a producer."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -8,11 +8,36 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.removal.dependents import ForeignDependents
-from nyl.state.model.documents import Attempts
-from tests.engine.builders import EARLIER, checkpoint, desired, environment, observed, receipt, run_ref, snapshot
+from nyl.engine.model.references import Dependent
+from nyl.engine.removal.dependents import (
+    ForeignDependents,
+    LeavingGraph,
+    are_local,
+    current_needs,
+    declared_readers,
+    recorded_needs,
+)
+from nyl.engine.rules.attempts import start_record
+from nyl.engine.rules.ledger import Ledger
+from nyl.project.resources import RepositoryLocation
+from nyl.state.model.documents import Attempts, InputRecord, SourceRecord
+from tests.engine.builders import (
+    EARLIER,
+    OTHER_KEY,
+    S,
+    check,
+    checkpoint,
+    desired,
+    environment,
+    observed,
+    receipt,
+    run_ref,
+    snapshot,
+    unit,
+)
+from tests.engine.commits import Commits, MemoryStates, applied, script, state_of, tofu
 from tests.engine.projects import workspace
-from tests.engine.rules.tables import OMISSION, table
+from tests.engine.rules.tables import OMISSION, table, with_identity
 from tests.support.worlds.world import World
 
 DB = desired("db")
@@ -78,3 +103,170 @@ def test_a_retained_unit_spares_its_producers_in_other_environments(project, pro
     retained = desired("db", spec={"dependsOn": [{"unit": "app", "environment": place}]})
     other = edge((producer, None)) if producer else UNREADABLE
     assert dependents(project, retained, other).producers(retained, observed("db", receipt())) == spared
+
+
+@pytest.fixture(scope="module")
+def commits(tmp_path_factory):
+    return Commits(tmp_path_factory.mktemp("dependents"))
+
+
+NET = applied("net", tofu("net"))
+USES_NET = script(dependsOn=[{"unit": "net", "environment": "dev"}])
+READS_NET = script(dependsOnDirectories=["net"])
+
+
+def of_dev(commits, commit, *recorded, is_preview=False, in_preview=False, **remote):
+    """Return the dependents of dev, whose state has `NET` unless `remote` replaces it. `recorded` is prod's state."""
+    where = commits.checkout(commit, in_preview=in_preview)
+    states = MemoryStates(where, **{"dev": state_of("dev", NET), "prod": state_of("prod", *recorded), **remote})
+    return ForeignDependents(states, "dev", where.worktree.environments, is_preview)
+
+
+@table(
+    "own, user, users",
+    {
+        "it names the directory": (state_of("dev", NET), READS_NET, ["prod/app"]),
+        "it names another directory": (state_of("dev", NET), script(dependsOnDirectories=["db"]), []),
+        "a consumer in the same environment": (state_of("dev", NET, applied("web", USES_NET)), script(), []),
+        "an unreadable producer": (UNREADABLE, USES_NET, ["prod/app"]),
+        "an unreadable producer of another name": (UNREADABLE, APP.spec, []),
+    },
+)
+def test_a_recorded_unit_uses_a_producer_by_name_or_directory(commits, own, user, users):
+    found = of_dev(commits, commits.of({}), applied("prod/app", user), dev=own)("net")
+    assert [str(each) for each in found] == users
+
+
+@table(
+    "source, recorded, user, remains",
+    {
+        "declared": ({"prod/app": script()}, [], Dependent("app", "prod"), True),
+        "leaving": ({"prod/web": script()}, [applied("prod/app", script())], Dependent("app", "prod"), False),
+        "retained": ({}, [applied("prod/app", script(deletionPolicy="Retain"))], Dependent("app", "prod"), True),
+        "an unreadable state": ({}, [], Dependent(None, "prod"), False),
+        "an uninitialized environment": ({}, [], Dependent("app", "test"), False),
+    },
+)
+def test_a_dependent_remains_if_it_is_declared_or_retained(commits, source, recorded, user, remains):
+    assert of_dev(commits, commits.of(source), *recorded).remains(user) is remains
+
+
+@table(
+    "environments, options, fetches, previews",
+    {
+        "a teardown": (["dev", "prod"], {}, 2, ("pr-1",)),
+        "a plan": (["dev", "prod"], {"is_preview": True}, 1, ()),
+        "the only environment": (["dev"], {}, 1, ()),
+        "a preview environment": (["prod", "test"], {"in_preview": True}, 1, ()),
+    },
+)
+def test_only_a_teardown_beside_other_environments_fetches_again(commits, environments, options, fetches, previews):
+    found = of_dev(commits, commits.of({}, environments), **options)
+    found.states.preview_states = [state_of("pr-1", applied("pr-1/app", USES_NET)), state_of("pr-2")]
+    found.states.undeclared_locations()
+    assert (found.previews("net"), found.states.fetches) == (previews, fetches)
+
+
+def test_the_only_environment_reads_the_previews_of_its_template(commits):
+    found = of_dev(commits, commits.of({}, ["dev"]), is_preview=True)
+    repository = found.states.workspace.repository
+    found.states.workspace = SimpleNamespace(worktree=SimpleNamespace(has_templates=True), repository=repository)
+    found.states.preview_states = [state_of("pr-1", applied("pr-1/app", USES_NET))]
+    assert found.previews("net") == ("pr-1",)
+
+
+def test_previews_take_no_further_fetch_without_a_template(commits):
+    found = of_dev(commits, commits.of({}))
+    remote = RepositoryLocation("file:///state.git")
+    found.environments = {
+        name: replace(each, state=replace(each.state, repository=remote)) for name, each in found.environments.items()
+    }
+    found.states.preview_states = [state_of("pr-1", applied("pr-1/app", USES_NET))]
+    assert found.previews("net") == ()
+
+
+TERRAGRUNT = {"source": {"path": "app"}, "terragrunt": True}
+
+
+@table(
+    "source, named, leaving, users",
+    {
+        "another environment": ({"prod/app": TERRAGRUNT}, "net", "net", [Dependent("app", "prod", directory="net")]),
+        "another directory": ({"prod/app": TERRAGRUNT}, "db", "net", []),
+        "the same environment": ({"app": TERRAGRUNT}, "net", "net", []),
+        "a unit that is not recorded": ({"prod/app": TERRAGRUNT}, "net", "db", []),
+        "an edge to a declared unit": ({"prod/app": TERRAGRUNT, "net": tofu("net", terragrunt=True)}, "net", "net", []),
+    },
+)
+def test_a_declared_terragrunt_unit_protects_the_directory_that_it_names(commits, source, named, leaving, users):
+    commit = commits.of(source, app=f'dependency "it" {{\n  config_path = "../{named}"\n}}\n', net="", db="")
+    assert list(of_dev(commits, commit)(leaving)) == users
+
+
+def from_repository(url):
+    return replace(NET[0], inputs=InputRecord(sources={"/source": SourceRecord(S, "net", url)}))
+
+
+@table(
+    "document, directory, readers",
+    {
+        "its directory": (NET[0], "net", ["app"]),
+        "another directory": (NET[0], "db", []),
+        "the same path in another repository": (from_repository("file:///modules.git"), "net", []),
+        "a script": (DB, "net", []),
+        "another kind with a source": (with_identity(NET[0], kind="OciImage"), "net", []),
+    },
+)
+def test_a_declared_unit_of_the_same_environment_protects_a_terraform_directory(commits, document, directory, readers):
+    commit = commits.of({"net": tofu("net")})
+    units = check(unit("app", dependsOnDirectories=[directory]), unit("web"))
+    prepared = SimpleNamespace(units=units, source=SimpleNamespace(commit=commit))
+    assert [each.unit for each in declared_readers(commits.checkout(commit), prepared, document)] == readers
+
+
+READER = applied("app", READS_NET)
+SWITCHED = start_record(replace(desired("app", OTHER_KEY), unit=READER[0].unit), *READER)
+
+
+@table(
+    "app, needs",
+    {
+        "by name": (applied("app", USES_NET), {"net"}),
+        "by directory": (READER, {"net"}),
+        "by the directory of its last success": ((SWITCHED, READER[1]), {"net"}),
+        "it never started": ((replace(READER[0], attempts=Attempts()), None), set()),
+        "a namesake elsewhere": (applied("app", script(dependsOn=[{"unit": "net", "environment": "prod"}])), set()),
+        "itself and a forgotten unit": (applied("app", script(dependsOn=["app", "gone"])), set()),
+    },
+)
+def test_a_unit_needs_the_recorded_units_that_it_may_use(app, needs):
+    state = snapshot(NET, app, (DB, None))
+    assert recorded_needs(state.desired, state.observed)["app"] == needs
+
+
+@table("leaving, needs", {"remaining": (set(), {"db"}), "leaving": ({"app"}, {"net"})})
+def test_only_a_remaining_unit_needs_what_it_now_declares(leaving, needs):
+    ledger = Ledger(snapshot(NET, applied("app", USES_NET), (DB, None)), lambda *_: {})
+    assert current_needs(ledger, {"app": frozenset({"db", "new"})}, leaving)["app"] == needs
+
+
+def test_a_producer_waits_until_its_last_leaving_consumer_is_gone():
+    graph = LeavingGraph({"db": frozenset(), "app": frozenset({"db"}), "web": frozenset({"db"})}, {"db", "app", "web"})
+    assert graph.wait("db") == {"app", "web"}
+    assert [graph.complete(name, removed=True) for name in ("app", "web")] == [[], ["db"]]
+
+
+@table("removed, awaited", {"removed": (True, set()), "retained": (False, {"web"})})
+def test_a_producer_waits_through_a_consumer_only_if_that_is_retained(removed, awaited):
+    graph = LeavingGraph({"db": frozenset(), "app": frozenset({"db"}), "web": frozenset({"app"})}, {"db", "app", "web"})
+    graph.complete("app", removed=removed)
+    assert graph.wait("db") == awaited
+
+
+def test_leaving_units_in_a_cycle_do_not_wait_for_each_other():
+    assert LeavingGraph({"a": frozenset({"b"}), "b": frozenset({"a"})}, {"a", "b"}).wait("a") == set()
+
+
+def test_dependents_are_local_unless_one_is_in_another_environment():
+    assert are_local([Dependent("app")])
+    assert not are_local([Dependent("app"), Dependent("app", "prod")])

@@ -5,14 +5,18 @@ from nyl.engine.rules.attempts import (
     attempts_of,
     for_teardown,
     has_attempt,
+    inherit_attempts,
     is_reverted,
     is_unproven,
     last_success,
     may_exist,
+    predates_clone_checkouts,
     predates_empty_secret_check,
     producers_of,
     start_record,
+    teardown_inputs,
     with_known_attempts,
+    with_own_version,
     without_attempts,
     without_start,
     without_void_attempts,
@@ -225,3 +229,76 @@ def test_only_a_unit_of_an_earlier_release_may_have_run_with_an_empty_secret(doc
 )
 def test_a_unit_is_reverted_if_it_returns_to_its_last_success_after_a_failure(key, known, expected):
     assert is_reverted(key, known) is expected
+
+
+def test_empty_fields_are_no_teardown_inputs():
+    assert teardown_inputs({"teardown": ["drop"], "values": {}, "command": ["create"]}) == {"teardown": ["drop"]}
+
+
+def test_a_unit_without_documents_has_no_attempt():
+    assert not has_attempt(None, None)
+
+
+def test_a_killed_first_run_uses_its_producers_and_passed_the_secret_check():
+    assert [each.unit for each in producers_of(FIRST, None)] == ["one"]
+    assert not predates_empty_secret_check(FIRST, None)
+
+
+@table("version, expected", {"0.2.0": ("0.2.0", True), "0.3.0": ("0.3.0", False), "no receipt": (None, False)})
+def test_only_the_first_two_releases_predate_clone_checkouts(version, expected):
+    assert predates_clone_checkouts(observed(receipt=version and receipt(nyl_version=version))) is expected
+
+
+def test_a_start_record_keeps_the_producers_that_were_resolved_for_it():
+    resolved = replace(V2, attempts=FIRST.attempts)
+    assert start_record(resolved, None, None).attempts.producers == FIRST.attempts.producers
+
+
+def test_a_version_that_never_started_leaves_no_other_teardown():
+    assert not start_record(V2, UNSTARTED_FIRST, NEVER_STARTED).attempts.other_teardown
+
+
+def test_a_first_run_that_never_started_leaves_nothing():
+    assert not may_exist(UNSTARTED_FIRST, None)
+    assert without_void_attempts(FIRST, None) == FIRST
+
+
+@table(
+    "documents, teardowns",
+    {
+        "one attempt": ([V1], ["1"]),
+        "another teardown": ([V1, V2], ["1", "2"]),
+        "the same teardown again": ([V1, V2, V3], ["1", "2"]),
+        "another kind": ([with_identity(V1, kind="OpenTofu")], []),
+    },
+)
+def test_a_script_keeps_one_version_for_each_teardown(documents, teardowns):
+    recorded = None
+    for document in documents:
+        recorded = with_own_version(start_record(document, recorded, None), None)
+    assert [each.spec["teardown"][1] for each in recorded.attempts.versions] == teardowns
+
+
+def test_a_script_that_has_not_started_keeps_no_version():
+    assert with_own_version(V1, APPLIED) == V1
+
+
+@table(
+    "replaced, failure, attempted, condition",
+    {
+        "no record": (None, None, False, None),
+        "a failure with the same inputs": (FIRST, NEVER_APPLIED, False, None),
+        "a failure with other inputs": (V2, NEVER_APPLIED, True, failed()),
+        "a killed run": (V2, None, True, None),
+        "a failure cleared for a retry": (V2, observed(), True, None),
+        "a success": (V2, UPDATED, False, None),
+    },
+)
+def test_a_renamed_unit_inherits_the_attempts_under_its_new_name(replaced, failure, attempted, condition):
+    document, known = inherit_attempts(V1, APPLIED, replaced, failure)
+    assert (has_attempt(document, known), known) == (attempted, replace(APPLIED, condition=condition))
+
+
+@table("known", {"no condition": observed(), "a receipt without a later attempt": STOPPED})
+def test_no_attempts_are_stored_unless_a_condition_shows_them(known):
+    assert with_known_attempts(V1, known) == V1

@@ -2,19 +2,26 @@
 
 from nyl.core.codes import Code
 from nyl.core.structs import replace
+from nyl.engine.rules.attempts import start_record, without_start
 from nyl.engine.rules.claims import (
     Claimant,
+    ClaimIndex,
     adoption_error,
     continuity_error,
     execution_error,
+    is_new_to,
+    preview_adoption_error,
     recorded_owner,
+    script_claims,
     shared_resource,
     successor_error,
     teardown_error,
+    unproven_units,
+    without_dropped_claims,
 )
 from nyl.units.claims import ABSENT, with_serial
-from tests.engine.builders import failed, observed
-from tests.engine.rules.tables import table
+from tests.engine.builders import OTHER_KEY, desired, failed, observed, receipt, unit
+from tests.engine.rules.tables import table, with_spec
 
 CLAIMED, CHANGED = Code.RESOURCE_CLAIMED, Code.RESOURCE_CHANGED
 STATE, ELSEWHERE, RESERVED = {"s3://a": "one"}, {"s3://b": "two"}, {"s3://a": ABSENT}
@@ -178,3 +185,114 @@ def test_a_refused_execution_identifies_the_owner():
 def test_a_stored_refusal_identifies_the_owner(category, reason, owner, expected):
     condition = replace(failed(), category=category, reason=reason, owner=owner)
     assert recorded_owner(observed(condition=condition)) == expected
+
+
+@table("known", {"never ran": None, "no condition": observed()})
+def test_a_unit_that_was_not_refused_has_no_recorded_owner(known):
+    assert recorded_owner(known) is None
+
+
+@table(
+    "found, problem, remedy",
+    {
+        "an empty backend": ({"s3://b": ABSENT}, "is now configured for s3://b", "migrate the data"),
+        "another state": (ELSEWHERE, "is now configured for s3://b", "check that the new location"),
+        "the state is missing": (RESERVED, "it no longer exists", "restore it from a backup"),
+    },
+)
+def test_a_missing_state_is_explained_by_what_the_unit_found(found, problem, remedy):
+    diagnostic = continuity_error(applied("db"), found).diagnostic
+    assert problem in diagnostic.message
+    assert remedy in diagnostic.fix
+
+
+@table(
+    "in_preview, environment, hands_over",
+    {
+        "a preview and another environment": (True, "prod", False),
+        "two units of a preview": (True, "dev", True),
+        "two environments": (False, "prod", True),
+    },
+)
+def test_a_preview_is_never_told_to_hand_over_another_environments_resource(in_preview, environment, hands_over):
+    owners = [applied("old", environment=environment)]
+    for error in (execution_error, teardown_error):
+        fix = error(applied("db"), STATE, owners, in_preview=in_preview).diagnostic.fix
+        assert ("hand the resources over" in fix) is hands_over
+
+
+@table(
+    "claims, found, expected",
+    {
+        "an existing state": ({}, STATE, CLAIMED),
+        "an empty state": ({}, RESERVED, None),
+        "a state that was empty when it started": (RESERVED, STATE, None),
+        "after it applied another state": (ELSEWHERE, STATE, None),
+    },
+)
+def test_a_preview_does_not_adopt_existing_resources(claims, found, expected):
+    assert code(preview_adoption_error(attempted("db", claims), found)) is expected
+
+
+def test_a_unit_that_requests_nothing_is_new_to_nothing():
+    assert not is_new_to(attempted("db", {}), {})
+
+
+SCRIPT = replace(applied("db", {"x": None, "y": None}), kind="Command")
+CLAIMS_X = with_spec(desired(), claims=["x"])
+CLAIMS_Y = with_spec(desired(key=OTHER_KEY), claims=["y"])
+SUCCEEDED = observed(receipt=receipt())
+
+
+@table(
+    "document, known, claims",
+    {
+        "succeeded": (CLAIMS_X, SUCCEEDED, {"x": None}),
+        "only attempted": (CLAIMS_X, None, {"x": ABSENT}),
+        "never started": (without_start(CLAIMS_X, None, None), None, {}),
+        "attempted another claim": (start_record(CLAIMS_Y, CLAIMS_X, SUCCEEDED), SUCCEEDED, {"x": None, "y": ABSENT}),
+    },
+)
+def test_a_script_claims_what_it_last_applied_and_attempted(document, known, claims):
+    assert script_claims(document, known) == claims
+
+
+@table(
+    "owner, units, kept",
+    {
+        "one claim dropped": (SCRIPT, {"db": unit("db", claims=["x"])}, {"x"}),
+        "no longer declared": (SCRIPT, {}, {"x", "y"}),
+        "now another kind": (SCRIPT, {"db": replace(unit("db"), kind="OpenTofu")}, {"x", "y"}),
+        "recorded as another kind": (applied("db"), {"db": unit("db")}, {"s3://a"}),
+    },
+)
+def test_only_a_script_that_is_still_declared_drops_claims(owner, units, kept):
+    assert without_dropped_claims(owner, units).claims.keys() == kept
+
+
+def test_a_script_has_no_successor_and_is_none():
+    assert unproven_units(SCRIPT, {}, [COPY], []) == []
+    assert unproven_units(applied("old"), {}, [replace(COPY, kind="Command")], []) == []
+
+
+def test_a_script_need_not_find_its_resources():
+    assert continuity_error(SCRIPT, {"x": ABSENT}) is None
+
+
+def test_a_leaving_units_own_refusal_does_not_make_a_successor():
+    leaving = applied("db")
+    renamed = replace(leaving, name="new", refused=True)
+    assert successor_error(leaving, {}, [UNRELATED], [renamed]) is None
+
+
+@table(
+    "claims, found",
+    {
+        "the same lineage": ({"s3://b": "one"}, ["db"]),
+        "a directory": ({"s3://": ABSENT}, ["db"]),
+        "a common prefix": ({"s3://ab": ABSENT}, []),
+    },
+)
+def test_the_index_returns_only_units_that_may_share_a_resource(claims, found):
+    index = ClaimIndex([applied("db"), attempted("web", {"git:web": ABSENT})])
+    assert [each.name for each in index.candidates(claims)] == found
