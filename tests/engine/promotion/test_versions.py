@@ -9,15 +9,22 @@ import pytest
 from nyl.core.clock import Instant
 from nyl.engine.rules.versions import (
     CommitResult,
+    FailedAttestation,
+    RolledBack,
+    UnreadableStage,
     Version,
     changes,
     goes_back,
+    is_overridden,
+    records_of,
     rejecting_rollback,
     reverts,
     soak_periods,
     standing_failure,
 )
 from nyl.state.model.attestations import Attestation, AttestationResult
+from nyl.state.model.promotions import AttestationEvidence, IgnoredAttestation, OverriddenRejection
+from tests.engine.rules.tables import table
 
 contains = str.startswith
 
@@ -34,6 +41,9 @@ contains = str.startswith
         ("ab:fail", "a", None),
         ("ax:fail", "ab", "ax"),
         ("ab:pass ax:fail", "abc", None),
+        ("ax:fail ab:pass", "abc", "ax"),
+        ("a:fail ab:pass", "ab", None),
+        ("ax:pass", "ab", None),
     ],
 )
 def test_a_commit_has_its_newest_result_or_inherits_a_failure(log, commit, failed):
@@ -48,11 +58,68 @@ def test_a_commit_has_its_newest_result_or_inherits_a_failure(log, commit, faile
 def test_a_later_failure_on_another_branch_does_not_apply():
     failure = CommitResult("ax", Attestation(AttestationResult.FAIL, Instant(0), ""), 0)
     assert standing_failure("ab", None, 1, [failure], contains) is None
+    assert standing_failure("ab", None, None, [failure], contains) is None
+
+
+@table(
+    "tested, word, is_cleared",
+    {
+        "a pass of a later commit": ("abcd", "pass", True),
+        "a failure of a later commit": ("abcd", "fail", False),
+        "a pass from before the failure": ("a", "pass", False),
+    },
+)
+def test_a_stored_pass_of_a_later_commit_counts_as_the_commits_own(tested, word, is_cleared):
+    stored = Attestation(AttestationResult(word), Instant(1), "")
+    failure = CommitResult("ab", Attestation(AttestationResult.FAIL, Instant(0), ""), 1)
+    found = standing_failure("abc", stored, 2, [CommitResult(tested, stored, 0), failure], contains)
+    assert found == (None if is_cleared else failure)
+
+
+def test_a_path_continues_only_a_removed_path_from_the_same_environment():
+    sources = {"own": "dev", "removed": "dev", "declared": "dev", "elsewhere": "qa"}
+    records: Any = [
+        SimpleNamespace(path=path, sequence=n, state=SimpleNamespace(environment=source))
+        for n, (path, source) in enumerate(sources.items())
+    ]
+    path: Any = SimpleNamespace(name="own", from_environment="dev")
+    assert [each.path for each in records_of(path, records, ["own", "declared"])] == ["removed", "own"]
+
+
+@table(
+    "rejection, expected",
+    {
+        "the ignored failure": (FailedAttestation("dev", "web", "qa", "a", Instant(1)), True),
+        "a later failure": (FailedAttestation("dev", "web", "qa", "a", Instant(2)), False),
+        "a failure that was only recorded": (FailedAttestation("dev", "web", "load", "a", Instant(1)), False),
+        "the overridden rollback": (RolledBack("dev", 3, "a", ""), True),
+        "a later rollback": (RolledBack("dev", 4, "a", ""), False),
+        "an unreadable stage": (UnreadableStage("dev", ""), False),
+    },
+)
+def test_an_override_covers_only_the_rejection_that_it_names(rejection, expected):
+    failures = [AttestationEvidence("web", name, AttestationResult.FAIL, Instant(1)) for name in ("qa", "load")]
+    record: Any = SimpleNamespace(
+        evidence=SimpleNamespace(attestations=failures),
+        ignored_attestations=[IgnoredAttestation("web", "qa", "")],
+        overridden_rejections=[OverriddenRejection("dev", "", 3)],
+    )
+    assert is_overridden(rejection, record) is expected
 
 
 @pytest.mark.parametrize(
     ("log", "rejected"),
-    [("a1! c1 b1 a1", "c1 c2"), ("c1 a1! c1 a1", ""), ("b1 a1! c1 a1", "c1 c2"), ("a1! a2 a1", "a2"), ("a1! a1", "")],
+    [
+        ("a1! c1 b1 a1", "c1 c2"),
+        ("c1 a1! c1 a1", ""),
+        ("b1 a1! c1 a1", "c1 c2"),
+        ("a1! a2 a1", "a2"),
+        ("a1! a1", ""),
+        ("a1 a2", ""),
+        ("a2! a1 c1! a2", "a1"),
+        ("c1! c2 c3! c1", "c2"),
+        ("a1! a1! a2", "a2"),
+    ],
 )
 def test_a_rollback_rejects_the_version_that_it_leaves_until_it_is_promoted_again(log, rejected):
     """Newest first. A version is a commit and a value, and `!` marks a rollback."""
@@ -68,7 +135,14 @@ def test_a_rollback_rejects_the_version_that_it_leaves_until_it_is_promoted_agai
 
 @pytest.mark.parametrize(
     ("commit", "promoted", "expected"),
-    [("abc", "ab", False), ("a", "ab", True), ("ax", "ab", True), ("abc", "ax", None), ("ab", "ab", None)],
+    [
+        ("abc", "ab", False),
+        ("a", "ab", True),
+        ("ax", "ab", True),
+        ("abc", "ax", None),
+        ("a", "ax", True),
+        ("ab", "ab", None),
+    ],
 )
 def test_ancestry_decides_what_goes_back(commit, promoted, expected):
     assert goes_back(commit, promoted, contains, lambda: ["abc"]) is expected
@@ -78,6 +152,11 @@ def test_ancestry_decides_what_goes_back(commit, promoted, expected):
 def test_only_an_inverse_change_is_a_revert(now, expected):
     then: Any = {"a": 2, "b": 1}
     assert reverts(changes({"a": 1}, then), changes(then, now)) is expected
+
+
+def test_an_unchanged_entry_is_no_change_and_a_moved_line_is_no_revert():
+    assert changes({"a": 1}, {"a": 1}) == frozenset()
+    assert not reverts({("file", None, "line")}, {("file", "line", None), ("file", None, "line")})
 
 
 def test_drift_interrupts_the_soak_time():

@@ -1,6 +1,15 @@
 """A preview runs only the teardowns that delete its own resources."""
 
-from nyl.engine.rules.previews import Deployed, Teardown, may_be_foreign, owner_of
+from nyl.core.structs import replace
+from nyl.engine.rules.previews import (
+    Deployed,
+    Teardown,
+    may_be_foreign,
+    may_have_owner,
+    owner_of,
+    versions_to_tear_down,
+)
+from nyl.state.model.documents import Attempts
 from tests.engine.builders import desired, observed, receipt
 from tests.engine.rules.tables import table, with_identity, with_spec
 
@@ -8,6 +17,9 @@ SPEC = {"command": "createdb shop", "teardown": "dropdb shop"}
 ENVIRONMENT, UNIT = ("db-$NYL_ENVIRONMENT",), ("db-$NYL_UNIT",)
 NAMED = {"env": {"values": {"NS": "pr-7"}}, "values": {"name": "pr-7"}}
 RECEIPT = ("dropdb $(jq .id $NYL_RECEIPT)",)
+DROP_BY_NAME = {"teardown": "dropdb $NYL_ENVIRONMENT"}
+BY_NAME = DROP_BY_NAME | {"command": "createdb $NYL_ENVIRONMENT"}
+OUTPUT = {"outputs": {"id": 1}}
 
 
 def deployed(environment, name="db", outputs=None, **spec):
@@ -30,6 +42,15 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
         "only the command reads it": (teardown(ENVIRONMENT), {}, True),
         "only the teardown reads it": (teardown((), ENVIRONMENT), {}, True),
         "the command has it from a template": (teardown((), ENVIRONMENT, command="createdb pr-7"), {}, False),
+        "both steps read the environment": (teardown(**BY_NAME), BY_NAME, False),
+        "both steps read it, with equal outputs": (teardown(**BY_NAME, **OUTPUT), BY_NAME | OUTPUT, False),
+        "the teardown reads it, with equal outputs": (teardown(**DROP_BY_NAME, **OUTPUT), DROP_BY_NAME | OUTPUT, True),
+        "a template and the teardown have it, with equal outputs": (
+            teardown(command="createdb pr-7", **DROP_BY_NAME, **OUTPUT),
+            DROP_BY_NAME | OUTPUT,
+            False,
+        ),
+        "only the command differs": (teardown(command="createdb pr-7"), {}, True),
         "it is only in a message": (teardown(ENVIRONMENT, ("echo $NYL_ENVIRONMENT",)), {}, True),
         "both read the same unit name": (teardown(UNIT, UNIT), {}, True),
         "both read another unit name": (teardown(UNIT, UNIT, name="copy"), {}, False),
@@ -65,3 +86,56 @@ def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declare
 )
 def test_a_failed_push_needs_the_name_of_the_preview_to_change_a_teardown(failed, expected):
     assert may_be_foreign(failed, deployed("pr-7").document) == expected
+
+
+@table(
+    "own, expected",
+    {
+        "no name": (teardown(), True),
+        "the preview's name": (teardown(teardown="dropdb pr-7"), False),
+        "the preview's name, and outputs": (teardown(teardown="dropdb pr-7", **OUTPUT), True),
+        "both steps read the environment": (teardown(**BY_NAME), False),
+        "only the teardown reads it": (teardown(**DROP_BY_NAME), True),
+    },
+)
+def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(own, expected):
+    assert may_have_owner(own) is expected
+
+
+def test_a_unit_without_a_receipt_has_no_outputs():
+    assert Deployed(desired(), None).outputs == Deployed(desired(), observed()).outputs == {}
+
+
+DROP = {"teardown": "drop"}
+OTHER_STEP = {"teardown": "drop other"}
+OTHER_VALUES = DROP | {"values": {"name": "other"}}
+A, B, AB = {"claims": ["a"]}, {"claims": ["b"]}, {"claims": ["a", "b"]}
+
+
+@table(
+    "recorded, failed, order",
+    {
+        "no failure": (DROP, [], "recorded"),
+        "no teardown": ({}, [{}], ""),
+        "the same teardown": (DROP, [DROP], "recorded"),
+        "the same teardown with more claims": (DROP | A, [DROP | AB], "recorded"),
+        "a first teardown": ({}, [DROP], "1"),
+        "another step": (DROP, [OTHER_STEP], "1 recorded"),
+        "another step with the same claims": (DROP | A, [OTHER_STEP | A, DROP | A], "recorded 1?"),
+        "other files": (DROP, [DROP | {"edited": True}], "1 recorded"),
+        "other values": (DROP, [OTHER_VALUES], "recorded 1?"),
+        "other values with the same claims": (DROP | A, [OTHER_VALUES | A], "recorded"),
+        "other values with more claims": (DROP | A, [OTHER_VALUES | AB], "1 recorded"),
+        "other values with other claims": (DROP | A, [OTHER_VALUES | B], "1 recorded"),
+        "other values with fewer claims": (DROP | AB, [OTHER_VALUES | A], "recorded 1?"),
+        "several failures": (DROP, [OTHER_STEP, OTHER_VALUES, {"teardown": "last"}], "3 recorded 2? 1?"),
+    },
+)
+def test_failed_executions_are_torn_down_if_they_may_have_other_resources(recorded, failed, order):
+    """The failed executions are numbered, oldest first. `?` marks a teardown that may fail."""
+    executions = tuple(with_spec(desired(source_commit=str(n)), **spec) for n, spec in enumerate(failed, 1))
+    document = replace(
+        with_spec(desired(source_commit="recorded"), **recorded), attempts=Attempts(True, versions=executions)
+    )
+    versions = versions_to_tear_down(Deployed(document, None), lambda execution: "edited" in execution.spec)
+    assert [each.document.source_commit + "?" * (not each.must_succeed) for each in versions] == order.split()

@@ -1,0 +1,175 @@
+"""A preview tears down each version of a Command, except those that may delete another environment's resources."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.removal.preview_teardowns import PreviewTeardowns
+from nyl.state.model.documents import Attempts, InputFile, InputRecord
+from nyl.units.outcomes import Failed, FailureCategory, Removed
+from tests.engine.builders import VANISHES, desired, observed, receipt, snapshot
+from tests.engine.rules.tables import table, with_identity, with_spec
+from tests.units.commands.test_named_files import tree
+
+MISSING = NylError(Code.SOURCE_MISSING, "The commit was not found.", "")
+UNREADABLE = NylError(Code.REMOTE_UNAVAILABLE, "No access.", "")
+
+
+@pytest.fixture(autouse=True)
+def _no_hidden_states(monkeypatch):
+    monkeypatch.setattr("nyl.engine.removal.preview_teardowns.hidden_states", lambda _states: {})
+
+
+def version(commit, teardown="dropdb pr-7", *failed, **spec):
+    """Return the document of `db` in `pr-7`, with the executions that have failed since."""
+    document = with_spec(desired(source_commit=commit), teardown=teardown.split(), **spec)
+    return replace(with_identity(document, environment="pr-7"), attempts=Attempts(True, versions=failed))
+
+
+def in_dev(teardown="dropdb shop", *, exists=True, kind="Command"):
+    document = with_identity(with_spec(desired(attempts=Attempts()), teardown=teardown.split()), kind=kind)
+    return None, snapshot((document, observed("db", receipt()) if exists else None))
+
+
+class Executor:
+    """Records the commits whose teardowns run. `files` has the files of each commit, and `lost` is a missing one."""
+
+    def __init__(self, dev=None, outcomes=None, files=None):
+        self.ran, self.warnings, self.fetches = [], [], 0
+        self._dev, self._outcomes, self._files = dev or (None, snapshot()), outcomes or {}, files or {}
+        self.invocation = self.states = self.recorded = self
+        self.workspace = SimpleNamespace(worktree=SimpleNamespace(declared={}))
+
+    def read_all(self, _environments):
+        self.fetches += 1
+        return {"dev": self._dev}
+
+    def read(self, documents):
+        (document,) = documents
+        return {"db": MISSING if document.source_commit == "lost" else SimpleNamespace(document=document)}
+
+    def project_directory(self, document):
+        if document.source_commit == "lost":
+            raise MISSING
+        return tree(self._files.get(document.source_commit, {})), ""
+
+    def tear_down(self, _unit, document, *_rest):
+        self.ran.append(document.source_commit)
+        return self._outcomes.get(document.source_commit, Removed())
+
+
+def remove(executor, document, corrected=None):
+    """Return the outcome of a unit's teardowns, `released`, or the code of the error that prevents them."""
+    teardowns = PreviewTeardowns(executor, {"db": corrected} if corrected else {})
+    if teardowns.is_shared(document, None):
+        return "released"
+    unit = teardowns.read([document])["db"]
+    if isinstance(unit, NylError):
+        return unit.diagnostic.code
+    return teardowns.tear_down(unit, document, None, None, None)
+
+
+SHARED = version("a", "dropdb shop")
+STACK = with_identity(version("a", "dropdb shop", version("b", "dropdb pr-7-b")), kind="OpenTofu")
+
+
+@table(
+    "document, dev, outcome, ran, warnings",
+    {
+        "its own name": (version("a"), in_dev(), Removed(), "a", 0),
+        "the teardown of dev": (SHARED, in_dev(), "released", "", 1),
+        "dev has another teardown": (SHARED, in_dev("dropdb other"), Removed(), "a", 0),
+        "dev never ran it": (SHARED, in_dev(exists=False), Removed(), "a", 0),
+        "dev has another kind": (SHARED, in_dev(kind="OpenTofu"), Removed(), "a", 0),
+        "another kind": (STACK, in_dev(), Removed(), "a", 0),
+        "another kind with the teardown of dev": (with_identity(SHARED, kind="OpenTofu"), in_dev(), Removed(), "a", 0),
+        "only a failed push has its name": (version("a", "dropdb shop", version("b")), in_dev(), Removed(), "b", 1),
+        "a failed push lacks its name": (
+            version("a", "dropdb pr-7", version("b", "rm x")),
+            in_dev(),
+            Removed(),
+            "a",
+            1,
+        ),
+        "dev is unreadable": (SHARED, UNREADABLE, Code.RESOURCE_CLAIMED, "", 0),
+        "dev is unreadable, but it has its name": (version("a"), UNREADABLE, Removed(), "a", 0),
+        "another kind while dev is unreadable": (STACK, UNREADABLE, Removed(), "a", 0),
+        "its commit is lost": (version("lost"), in_dev(), Code.SOURCE_MISSING, "", 0),
+        "the commit of another kind is lost": (
+            replace(STACK, source_commit="lost"),
+            in_dev(),
+            Code.SOURCE_MISSING,
+            "",
+            0,
+        ),
+    },
+)
+def test_only_the_teardowns_of_the_previews_own_resources_run(document, dev, outcome, ran, warnings):
+    executor = Executor(dev)
+    assert (remove(executor, document), " ".join(executor.ran), len(executor.warnings)) == (outcome, ran, warnings)
+
+
+def test_a_teardown_with_the_previews_name_reads_no_other_state():
+    executor = Executor()
+    remove(executor, version("a"))
+    assert executor.fetches == 0
+
+
+def broken(message):
+    return Failed(FailureCategory.EXECUTION, False, message)
+
+
+def remains(*commits):
+    return broken(
+        "; ".join(f"the teardown of commit {each} failed, so its resources may remain: no" for each in commits)
+    )
+
+
+THREE = version("a", "dropdb pr-7", version("b", "dropdb pr-7-b"), version("c", "dropdb pr-7-c"))
+
+
+@table(
+    "document, outcomes, expected, ran",
+    {
+        "the only one fails": (version("a"), {"a": broken("no")}, broken("no"), "a"),
+        "all succeed": (THREE, {}, Removed(), "c a b"),
+        "two fail": (THREE, {"c": broken("no"), "a": broken("no")}, remains("c", "a"), "c a b"),
+        "an older push fails": (THREE, {"b": broken("no")}, Removed("the teardown of commit b failed: no"), "c a b"),
+        "one is uncertain": (THREE, {"c": VANISHES}, VANISHES, "c"),
+    },
+)
+def test_the_other_teardowns_run_after_one_has_failed(document, outcomes, expected, ran):
+    executor = Executor(outcomes=outcomes)
+    assert (remove(executor, document), executor.ran) == (expected, ran.split())
+
+
+def test_a_correction_replaces_all_teardowns_and_reports_those_that_it_may_not_cover():
+    executor = Executor()
+    outcome = remove(executor, THREE, corrected=version("fix", "dropdb pr-7-c"))
+    assert (outcome, executor.ran) == (Removed("--source replaced the teardown of the failed commit b"), ["fix"])
+
+
+@table(
+    "before, after, ran",
+    {
+        "changed": ({"down.sh": "rm a"}, {"down.sh": "rm b"}, "b a"),
+        "unchanged": ({"down.sh": "rm a"}, {"down.sh": "rm a"}, "a"),
+        "deleted": ({"down.sh": "rm a"}, {}, "a"),
+        "only the verify step changed": ({"down.sh": "", "check.sh": "a"}, {"down.sh": "", "check.sh": "b"}, "a"),
+    },
+)
+def test_a_failed_push_with_other_teardown_files_is_torn_down_too(before, after, ran):
+    executor = Executor(files={"a": before, "b": after})
+    verify = {"verify": ["./check.sh"]}
+    remove(executor, version("a", "./down.sh pr-7", version("b", "./down.sh pr-7", **verify), **verify))
+    assert executor.ran == ran.split()
+
+
+@pytest.mark.parametrize(("unused", "outcome"), [(False, Removed()), (True, "released")])
+def test_a_declared_file_can_tie_a_teardown_to_the_preview(unused, outcome):
+    executor = Executor(in_dev("compose down"), files={"a": {"compose.yaml": "name: $NYL_ENVIRONMENT"}})
+    inputs = InputRecord((InputFile("compose.yaml", "", unused=unused),))
+    assert remove(executor, replace(version("a", "compose down"), inputs=inputs)) == outcome
