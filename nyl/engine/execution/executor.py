@@ -248,12 +248,8 @@ class UnitExecutor(Struct, frozen=True):
         from nyl.units.context import private_folder
 
         request = self.claims.requests.get(unit.name)
-        if request is not None and request.error is not None:
-            return self._refuse(unit, request.error)
-        # A script has no claims to find at run time, but a concurrent run may have taken one since the request.
-        starts_script = unit.is_script and operation is Operation.EXECUTE
-        if request is not None and starts_script and (refused := self.claims.confirm(unit.name, request.wanted)):
-            return self._refuse(unit, refused)
+        if refused := self._check_claims(unit, operation):
+            return refused
         rendered = unit.rendered
         workspace = self.invocation.workspace
         spec = spec or rendered.spec
@@ -284,24 +280,47 @@ class UnitExecutor(Struct, frozen=True):
             start = Start.of(spec, workspace.environ, operation, arguments, workspace.secret_names, recorded or last)
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
                 return stopped
-            call: Callable[[UnitContext], _Outcome | Failed] = act
-            if encrypted := place.encrypted_files(context.roots):
-                from nyl.engine.execution.encrypted_files import guarded
-
-                call = partial(guarded, act, errors=encrypted, driver=unit.driver, operation=operation)
-            failed = True
-            try:
-                outcome = call(context)
-                # A denial is not the tool's failure, and its set-up output would bury the policy's.
-                is_denied = isinstance(outcome, Failed) and outcome.category is FailureCategory.POLICY
-                failed = isinstance(outcome, Failed | Uncertain | Unknown) and not is_denied
-            finally:
-                workspace.listener(OutputEnded(self.environment, unit.name, failed))
-            self.warnings.extend(dict.fromkeys(context.warnings))
-            for change in context.destroyed:
-                address = context.readable(change.address.encode(errors="backslashreplace"))
-                self.destroyed.setdefault(unit.name, []).append(replace(change, address=address))
+            outcome = self._call_driver(unit, place, act, context, operation)
             return explain_withheld(outcome, spec, workspace.environ) if isinstance(outcome, Failed) else outcome
+
+    def _check_claims(self, unit: CheckedUnit, operation: Operation) -> Failed | None:
+        request = self.claims.requests.get(unit.name)
+        if request is None:
+            return None
+        if request.error is not None:
+            return self._refuse(unit, request.error)
+        # A script has no claims to find at run time, but a concurrent run may have taken one since the request.
+        if unit.is_script and operation is Operation.EXECUTE:
+            return self._confirm(unit, request.wanted)
+        return None
+
+    def _call_driver(
+        self,
+        unit: CheckedUnit,
+        place: UnitCheckouts,
+        act: Callable[[UnitContext], _Outcome],
+        context: UnitContext,
+        operation: Operation,
+    ) -> _Outcome | Failed:
+        """Call `act`, end the unit's output, and collect its warnings and destroyed resources."""
+        call: Callable[[UnitContext], _Outcome | Failed] = act
+        if encrypted := place.encrypted_files(context.roots):
+            from nyl.engine.execution.encrypted_files import guarded
+
+            call = partial(guarded, act, errors=encrypted, driver=unit.driver, operation=operation)
+        failed = True
+        try:
+            outcome = call(context)
+            # A denial is not the tool's failure, and its set-up output would bury the policy's.
+            is_denied = isinstance(outcome, Failed) and outcome.category is FailureCategory.POLICY
+            failed = isinstance(outcome, Failed | Uncertain | Unknown) and not is_denied
+        finally:
+            self.invocation.workspace.listener(OutputEnded(self.environment, unit.name, failed))
+        self.warnings.extend(dict.fromkeys(context.warnings))
+        for change in context.destroyed:
+            address = context.readable(change.address.encode(errors="backslashreplace"))
+            self.destroyed.setdefault(unit.name, []).append(replace(change, address=address))
+        return outcome
 
     @contextmanager
     def _silent_context(self, unit: str, spec: Mapping[str, Any], place: UnitCheckouts) -> Iterator[UnitContext]:
@@ -336,7 +355,7 @@ class UnitExecutor(Struct, frozen=True):
                 self.announced.add(warning.message)
                 context.sink(f"nyl: warning: {warning.message}")
 
-    def _confirm(self, unit: CheckedUnit, claims: Mapping[str, str]) -> Failed | None:
+    def _confirm(self, unit: CheckedUnit, claims: Mapping[str, str | None]) -> Failed | None:
         error = self.claims.confirm(unit.name, claims)
         return None if error is None else self._refuse(unit, error)
 

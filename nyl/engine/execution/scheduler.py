@@ -367,7 +367,9 @@ class Scheduler:
             return
         if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
             self.outcome.ended[ended.unit] = ended
-        agenda.ledger.results[ended.unit] = self.outcome.unrecorded[ended.unit] = agenda.checkpoint(ended)
+        checkpoint = agenda.checkpoint(ended)
+        agenda.ledger.results[ended.unit] = checkpoint
+        self.outcome.unrecorded[ended.unit] = checkpoint
         self._must_push = True
 
     def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:

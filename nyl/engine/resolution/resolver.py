@@ -1,6 +1,9 @@
 """Resolve each unit's references, compute its execution key and decide whether it runs.
 
-A consumer cannot read a producer's receipt until the attestations that it requires have passed.
+Suppose that `web` reads an output of `db`. `web` is blocked until `db` has a current receipt, and the attestations that
+`web` requires have passed. The output then enters the execution key of `web`, so a new value runs `web` again.
+
+Start at `Resolver._resolve`. It gathers the facts, and `engine/rules/decision.py` decides.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -69,6 +72,8 @@ Reviewer = Callable[[CheckedUnit, str, Mapping[str, Any]], ReviewDecision]
 IsOlder = Callable[[str, str], bool | None]
 """Returns whether the source has an older version of a unit than a recorded commit, or None if that is unknown."""
 
+_Producers = Mapping[UnitAddress, ProducerReceipt | Unavailable]
+
 _OBSTACLES = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
@@ -89,7 +94,7 @@ class Resolution(Struct, frozen=True):
     """Problems that would prevent the unit's teardown from completing."""
     error: NylError | None = None
     """Set if resolution failed, for example because a referenced value is missing from the receipt."""
-    producers: Mapping[UnitAddress, ProducerReceipt | Unavailable] = {}
+    producers: _Producers = {}
     """All producers, unless the unit cannot be resolved for another reason."""
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
@@ -260,11 +265,10 @@ class Resolver:
             self._awaited[consumer].remove(name)
         return [self._units[consumer] for consumer in consumers if not self._awaited[consumer]]
 
-    def _evaluate_ahead(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
-    ) -> None:
+    def _evaluate_ahead(self, unit: CheckedUnit, producers: _Producers) -> None:
         """Store the slow parts of a resolution. They stay valid until `rebase`, because readable units do not run."""
-        evaluation = self._evaluated[unit.name] = self._evaluate(unit, producers)
+        evaluation = self._evaluate(unit, producers)
+        self._evaluated[unit.name] = evaluation
         if self._review and isinstance(evaluation, _Evaluation) and evaluation.key is not None:
             self._reviews[unit.name, evaluation.key] = self._review(unit, evaluation.key, evaluation.references)
 
@@ -274,9 +278,9 @@ class Resolver:
         self._awaited[unit.name] = {
             need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
         }
-        unavailable = [producer for producer in producers.values() if isinstance(producer, Unavailable)]
-        missing = Clauses(*(producer.reason for producer in unavailable))
-        if unpromoted := self._promotions.missing_error(unit):
+        missing = _why_unavailable(producers)
+        unpromoted = self._promotions.missing_error(unit)
+        if unpromoted:
             missing = Clauses(missing, Sentence("a promoted value is missing: ", unpromoted.diagnostic.fix))
         if self.ledger.is_held(unit.name):
             self.ledger.settle(unit.name, None)
@@ -295,34 +299,30 @@ class Resolver:
         if unpromoted:
             observed = self.ledger.observed_of(unit.name)
             return Resolution(decide_blocked(missing, observed, Cause.PROMOTION), error=unpromoted)
-        return self._resolve_waiting(unit, producers)
+        return self._resolve_waiting(unit, producers, missing)
 
-    def _resolve_waiting(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
-    ) -> Resolution:
-        unavailable = [producer for producer in producers.values() if isinstance(producer, Unavailable)]
-        missing = Clauses(*(producer.reason for producer in unavailable))
-        awaits_attestations = all(producer.warnings and not producer.fix for producer in unavailable)
+    def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+        awaits_attestations = all(producer.warnings and not producer.fix for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
-        return Resolution(decide_blocked(missing, self.ledger.observed_of(unit.name), cause), producers=producers)
+        decision = decide_blocked(missing, self.ledger.observed_of(unit.name), cause)
+        return Resolution(decision, producers=producers)
 
-    def _resolve_skipped(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
-    ) -> Resolution | None:
+    def _resolve_skipped(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
         """Resolve a unit that lacks a value, or return None if it is not skipped and therefore needs that value.
 
         It still waits for the units of its own environment, so that its consumers run after them.
         """
-        commit = self._floor(unit)
+        commit = self._forward_only_commit(unit)
         if commit is None or not self._skips(unit.name, commit, None):
             return None
         own = {address: producer for address, producer in producers.items() if address.environment is None}
         if any(isinstance(producer, Unavailable) for producer in own.values()):
-            return replace(self._resolve_waiting(unit, own), kept_commit=commit)
+            waiting = self._resolve_waiting(unit, own, _why_unavailable(own))
+            return replace(waiting, kept_commit=commit)
         self.ledger.settle(unit.name, None)
         return self._resolve_kept(unit, Resolution(Decision(DecisionStatus.BLOCKED), producers=own))
 
-    def _floor(self, unit: CheckedUnit) -> str | None:
+    def _forward_only_commit(self, unit: CheckedUnit) -> str | None:
         """Return the commit before which a unit must not run. --reapply overrides `forwardOnly`."""
         name = unit.name
         ledger = self.ledger
@@ -346,7 +346,7 @@ class Resolver:
 
     def _resolve_kept(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
         """Resolve a forward-only unit to its receipt, or return None if the unit is not skipped."""
-        commit = self._floor(unit)
+        commit = self._forward_only_commit(unit)
         observed = self.ledger.observed_of(unit.name)
         if commit is None or not (observed and observed.receipt):
             return None
@@ -433,18 +433,14 @@ class Resolver:
             return "its former incarnation is being deleted"
         return None
 
-    def _resolve_held(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable], missing: str
-    ) -> Resolution:
+    def _resolve_held(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
         if missing:
             return Resolution(Decision(DecisionStatus.HELD, missing))
         free = self._resolve_available(unit, producers)
         waits = "a change is pending" if free.status is DecisionStatus.READY and free.key is not None else ""
         return replace(free, decision=Decision(DecisionStatus.HELD, waits), error=None)
 
-    def _resolve_excluded(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable], missing: str
-    ) -> Resolution:
+    def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
         """Hold a unit that its own files exclude, unless it has no work. Its consumers read its last receipt."""
         stop = Stop(Cause.HELD, excluded_by=self._exclusions[unit.name])
         if missing:
@@ -456,9 +452,7 @@ class Resolver:
             return free
         return replace(free, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
 
-    def _resolve_available(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
-    ) -> Resolution:
+    def _resolve_available(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
         found = self._evaluated.get(unit.name) or self._evaluate(unit, producers)
         if isinstance(found, NylError):
             # Cancellation is reported once for the run, not as an error of each unit.
@@ -490,21 +484,19 @@ class Resolver:
             references=found.references,
         )
 
-    def _evaluate(
-        self, unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]
-    ) -> _Evaluation | NylError:
-        def production_of(address: UnitAddress) -> ProducerReceipt:
-            production = producers[address.seen_from(self.ledger.snapshot.environment)]
-            assert isinstance(production, ProducerReceipt)
-            return production
+    def _evaluate(self, unit: CheckedUnit, producers: _Producers) -> _Evaluation | NylError:
+        def producer_at(address: UnitAddress) -> ProducerReceipt:
+            producer = producers[address.seen_from(self.ledger.snapshot.environment)]
+            assert isinstance(producer, ProducerReceipt)
+            return producer
 
         values = self._promotions.values(unit)
         provenance: dict[str, Provenance] = {}
         try:
             for reference in unit.references:
-                production = production_of(reference.producer)
-                values[reference.pointer] = production.value(reference)
-                provenance[reference.pointer] = production.provenance
+                producer = producer_at(reference.producer)
+                values[reference.pointer] = producer.value(reference)
+                provenance[reference.pointer] = producer.provenance
             resolved = substitute(unit.rendered.spec, values) if values else unit.rendered.spec
             completion = self._complete(unit, resolved)
             policy = recovery_policy(unit, resolved)
@@ -515,13 +507,13 @@ class Resolver:
             return _Evaluation(policy)
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
-        spec = with_dependency_keys(completion.spec, lambda address: production_of(address).receipt.execution_key)
+        spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
-        derived = [production_of(address).receipt for address in unit.rendered.derived]
+        derived = [producer_at(address).receipt for address in unit.rendered.derived]
         recorded = self.ledger.desired_of(unit.name)
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived)
-        inputs = with_dependency_runs(inputs, spec, lambda address: production_of(address).receipt)
+        inputs = with_dependency_runs(inputs, spec, lambda address: producer_at(address).receipt)
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
         return _Evaluation(policy, key, spec, inputs, provenance, completion.readiness, values)
 
@@ -561,6 +553,14 @@ class Resolver:
             return Unavailable(f"{name} {_OBSTACLES[decision.status]}")
         is_blocked = decision.status is DecisionStatus.BLOCKED
         return Unavailable.until_run(name, "is blocked" if is_blocked else "has no current receipt")
+
+
+def _unavailable(producers: _Producers) -> list[Unavailable]:
+    return [producer for producer in producers.values() if isinstance(producer, Unavailable)]
+
+
+def _why_unavailable(producers: _Producers) -> Clauses:
+    return Clauses(*(producer.reason for producer in _unavailable(producers)))
 
 
 def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> NylError | None:

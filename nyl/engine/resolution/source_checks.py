@@ -1,5 +1,11 @@
 """Prevent unintended rollbacks by comparing the source commit with the deployed commits.
 
+CI jobs can run out of order. If the job of commit 2 has finished, the job of commit 1 stops in `check_source` with
+NYL-SOURCE-SUPERSEDED. `_Comparison` gathers the facts, and `find_rollback` in `engine/rules/ancestry.py` decides.
+
+If commit 2 is not deployed yet, `newer_tip` finds it. `engine/run/reviews.py` then stops the job of commit 1 only if
+commit 2 undoes its work.
+
 `spec.source` is checked separately. It is read from the working tree, so the history of the commit that it selects does
 not show that a newer commit has replaced the field.
 """
@@ -148,7 +154,9 @@ def check_source(
         if declared.commit is not None or comparison.contains_deployed:
             continue
         # A tip that changes nothing cannot roll back, so it is not worth fetching the deployed commit's history.
-        if not (deployed.desired and comparison.is_tip_without_history and _declares_recorded(prepared, snapshot)):
+        is_costly = bool(deployed.desired) and comparison.is_tip_without_history
+        is_unchanged_tip = is_costly and _declares_recorded(prepared, snapshot)
+        if not is_unchanged_tip:
             comparison.check_history()
         if comparison.warning is not None:
             warnings[deployed.commit] = comparison.warning
@@ -232,13 +240,14 @@ def _replaced_override(
     is_kept = cache(lambda deployed: precedes(workspace.repository, remote.refs, deployed, commit, ()))
     if is_kept(record.source_commit):
         return ()
-    units = [
-        text
-        for unit in record.ownership
-        if (desired := snapshot.desired.get(unit))
-        and (text := _going_back(prepared, desired, record.ownership))
-        and not is_kept(desired.source_commit)
-    ]
+    units = []
+    for unit in record.ownership:
+        desired = snapshot.desired.get(unit)
+        if desired is None:
+            continue
+        text = _going_back(prepared, desired, record.ownership)
+        if text and not is_kept(desired.source_commit):
+            units.append(text)
     if not units:
         return ()
     hotfix = record.source_commit[:12]
@@ -471,13 +480,18 @@ def _declares_recorded(prepared: PreparedEnvironment, snapshot: StateSnapshot) -
     record = snapshot.environment_record
     if record is None or prepared.can_settle or record.document != prepared.environment.document:
         return False
-    return set(record.ownership) == prepared.units.keys() and all(
-        (desired := snapshot.desired.get(name)) is not None
-        and desired.lifecycle is LifecycleState.ACTIVE
-        and (desired.unit.api_version, desired.unit.kind) == (unit.rendered.api_version, unit.rendered.kind)
-        and _declares(prepared, desired)
-        # A fingerprint or completion reads further inputs when the unit is resolved.
-        and desired.inputs.fingerprint is None
-        and not hasattr(unit.driver, "complete")
-        for name, unit in prepared.units.items()
-    )
+    if set(record.ownership) != prepared.units.keys():
+        return False
+    return all(_is_unchanged(prepared, name, snapshot.desired.get(name)) for name in prepared.units)
+
+
+def _is_unchanged(prepared: PreparedEnvironment, name: str, desired: DesiredUnit | None) -> bool:
+    unit = prepared.units[name]
+    if desired is None or desired.lifecycle is not LifecycleState.ACTIVE:
+        return False
+    if (desired.unit.api_version, desired.unit.kind) != (unit.rendered.api_version, unit.rendered.kind):
+        return False
+    if not _declares(prepared, desired):
+        return False
+    # A fingerprint or completion reads further inputs when the unit is resolved.
+    return desired.inputs.fingerprint is None and not hasattr(unit.driver, "complete")

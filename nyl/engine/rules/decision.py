@@ -1,7 +1,12 @@
 """Decide whether a unit runs.
 
-`decide` compares the execution key with the recorded state. `permit` then applies drift repair, --reapply and
-approvals. Marking a recorded output as sensitive does not run its unit again.
+If you edit one of a unit's files, its execution key no longer matches its receipt, and `decide` makes it ready. It
+does the same after a retryable failure, or an interrupted execution that is safe to repeat.
+
+A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`, and
+`permit` runs it for --reapply, for drift or after `nyl exec`. `permit` also decides whether it needs an approval.
+
+Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
 
 See "Waves" and "Approvals" in the Runs reference and "Repairing drift" in the Recovery reference.
 """
@@ -171,9 +176,8 @@ def decide(
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
     if condition is not None and retries:
-        return _decide_condition(
-            replace(condition, retryable=True, needs_operator=False), RecoveryPolicy.CONVERGE, None
-        )
+        retryable = replace(condition, retryable=True, needs_operator=False)
+        return _decide_condition(retryable, RecoveryPolicy.CONVERGE, None)
     if condition is not None:
         return _decide_condition(condition, policy, inspected)
     if receipt is None:
@@ -190,7 +194,8 @@ def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: b
     """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
     if attempted or observed is None or observed.condition is None or observed.receipt is None:
         return False
-    return observed.condition.unstarted and observed.receipt.execution_key == key != observed.condition.execution_key
+    other_inputs_failed = observed.condition.unstarted and observed.condition.execution_key != key
+    return other_inputs_failed and observed.receipt.execution_key == key
 
 
 def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: ObservedUnit | None) -> Decision:
