@@ -112,6 +112,7 @@ class ClaimGuard:
                 self._load(ledger)
                 unit = self._local[document.unit.name]
                 if not rules.established(unit.claims) and unit.claims is not None:
+                    # It never had a resource that a new unit could have taken over.
                     continue
                 # Units that only HEAD declares are left out, because their code is not trusted here yet.
                 before = self._declared_at(document.source_commit)
@@ -132,21 +133,25 @@ class ClaimGuard:
             self._load(ledger)
             new = Claimant(identity.environment, identity.name, identity.kind, {}, identity.uid)
             unit = self._local.get(identity.name, new)
-            if self._is_preview:  # only stored claims show that a probe has passed, not those derived from the source
-                stored = recorded.claims if (recorded := ledger.desired_of(identity.name)) else None
+            if self._is_preview:
+                # Only stored claims show that a probe has passed, not those derived from the source.
+                recorded = ledger.desired_of(identity.name)
+                stored = recorded.claims if recorded else None
                 unit = replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
             request = Request(unit, work, {}, source_commit=source_commit)
             try:
                 wanted = {**(_document_claims(self._units, document) or {}), **dict.fromkeys(found or (), ABSENT)}
                 declared = self._declared(source_commit, work)
                 if work is Work.TEARDOWN and _is_explicit(document):
-                    declared = ClaimIndex(unit for unit in declared if not _ends_with(unit, document, ledger))
+                    # A declaration that the same request retired will not use the resource again.
+                    declared = ClaimIndex(other for other in declared if not _ends_with(other, document, ledger))
                 request = replace(request, wanted=wanted, declared=declared)
                 error = self._conflict(request) or self._possible_successor(request, document)
                 error = error or rules.preview_adoption_error(unit, found or {})
             except NylError as failure:
                 error = failure.about(environment=identity.environment, unit=identity.name)
-            request = self.requests[identity.name] = replace(request, error=error)
+            request = replace(request, error=error)
+            self.requests[identity.name] = request
             self._set_local(replace(request.unit, claims=request.reserved))
             return request
 
@@ -171,9 +176,8 @@ class ClaimGuard:
         if request is None or request.error is None:
             return
         before = self._declared_at(document.source_commit)
-        for new in rules.unproven_units(
-            request.unit, before, self._declared_at(source_commit).values(), self._owners()
-        ):
+        declared = self._declared_at(source_commit)
+        for new in rules.unproven_units(request.unit, before, declared.values(), self._owners()):
             is_comparable = new.environment == document.unit.environment and new.claims is not None
             if is_comparable and new.declaration not in self._running_first:
                 found = find(new)
@@ -188,10 +192,7 @@ class ClaimGuard:
             before = self.requests[name]
             request = replace(before, wanted=dict(found), confirmed=True)
             if not before.confirmed:
-                self._reread_competitors(request)
-                error = self._conflict(request) or rules.continuity_error(request.unit, found)
-                if self._is_preview and request.work is Work.TEARDOWN:
-                    error = error or rules.preview_adoption_error(request.unit, found)
+                error = self._run_time_error(request, found)
                 if error is not None:
                     self.requests[name] = replace(request, confirmed=False, error=error)
                     self._set_local(request.unit)
@@ -200,16 +201,27 @@ class ClaimGuard:
             self._set_local(replace(request.unit, claims=request.wanted))
             return None
 
+    def _run_time_error(self, request: Request, found: Claims) -> NylError | None:
+        """Check the first claims that a driver reports, before its first effect."""
+        self._reread_competitors(request)
+        error = self._conflict(request) or rules.continuity_error(request.unit, found)
+        if self._is_preview and request.work is Work.TEARDOWN:
+            # Removing a preview must not destroy resources that existed before it.
+            return error or rules.preview_adoption_error(request.unit, found)
+        return error
+
     def is_owned_elsewhere(self, name: str) -> bool:
         """Return whether a preview's unit never used its requested resources, or others have recorded all of them."""
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
             return True
         owners = [unit for units in self._foreign() for unit in units if rules.established(unit.claims)]
-        claims = ({resource: instance} for resource, instance in rules.established(request.unit.claims).items())
-        return all(
-            any(rules.shared_resource(each, unit.claims) for unit in owners) for each in (request.wanted, *claims)
-        )
+
+        def has_owner(claims: Claims) -> bool:
+            return any(rules.shared_resource(claims, owner.claims) for owner in owners)
+
+        used = rules.established(request.unit.claims)
+        return has_owner(request.wanted) and all(has_owner({name: instance}) for name, instance in used.items())
 
     @property
     def _is_preview(self) -> bool:
@@ -246,6 +258,7 @@ class ClaimGuard:
     def _conflict(self, request: Request) -> NylError | None:
         for environment, found in self._others.items():
             if isinstance(found, NylError):
+                # That environment may own the resource.
                 return rules.unreadable_error(request.unit, environment, found)
         unit = request.unit
         wanted = request.wanted
@@ -257,6 +270,7 @@ class ClaimGuard:
             return error or rules.adoption_error(unit, wanted, declared)
         if unit.is_script:
             declared = [other for other in declared if not self._is_later_name(other, request)]
+        # A unit that was just refused this resource may be the leaving unit under a new name.
         refused = (other for other in self.requests.values() if other.error and other.work is Work.EXECUTION)
         attempted = (replace(other.unit, claims=other.wanted) for other in refused)
         users = (*owners, *declared, *attempted, *self._new_units(request))
@@ -288,8 +302,11 @@ class ClaimGuard:
 
     def _new_units(self, request: Request) -> Iterator[Claimant]:
         """Yield the declared units with the claims that `establish` found for them."""
-        for unit in request.declared if self._found else ():
-            if isinstance(claims := self._found.get(unit.declaration), Mapping):
+        if not self._found:
+            return
+        for unit in request.declared:
+            claims = self._found.get(unit.declaration)
+            if isinstance(claims, Mapping):
                 yield replace(unit, claims=claims)
 
     def _owners(self) -> list[Claimant]:
@@ -306,8 +323,9 @@ class ClaimGuard:
         if error := rules.successor_error(unit, before, unproven, owners):
             return error
         for new in rules.unproven_units(unit, before, request.declared, owners):
+            cause = self._found.get(new.declaration)
             # This job is not expected to have another environment's credentials.
-            if isinstance(cause := self._found.get(new.declaration), str) and new.environment == unit.environment:
+            if isinstance(cause, str) and new.environment == unit.environment:
                 return rules.unknown_claims_error(unit, new, cause)
         return rules.teardown_error(unit, rules.established(unit.claims), self._new_units(request))
 
@@ -333,13 +351,17 @@ class ClaimGuard:
         An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
         """
         if (source_commit, work) not in self._indexes:
-            self._indexes[source_commit, work] = ClaimIndex(
-                unit
-                for commit in dict.fromkeys((source_commit, self._units.workspace.head or source_commit))
-                for unit in self._declared_at(commit).values()
-                if commit == source_commit or work is Work.TEARDOWN or unit.environment != self._units.environment
-            )
+            self._indexes[source_commit, work] = ClaimIndex(self._declared_units(source_commit, work))
         return self._indexes[source_commit, work]
+
+    def _declared_units(self, source_commit: str, work: Work) -> Iterator[Claimant]:
+        head = self._units.workspace.head or source_commit
+        yield from self._declared_at(source_commit).values()
+        if head == source_commit:
+            return
+        for unit in self._declared_at(head).values():
+            if work is Work.TEARDOWN or unit.environment != self._units.environment:
+                yield unit
 
     def _declared_at(self, commit: str) -> Declarations:
         if commit not in self._declarations:
@@ -407,9 +429,14 @@ def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | No
 
 def _ends_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
     """Return whether the request to tear down `leaving` also retired a declared unit, as `teardown --all` does."""
-    document = ledger.desired_of(declared.name) if declared.environment == ledger.snapshot.environment else None
+    if declared.environment != ledger.snapshot.environment:
+        return False
+    document = ledger.desired_of(declared.name)
+    # A retired unit is held and has no incarnation.
+    if document is None or document.hold is None or document.unit.uid:
+        return False
     deletion = leaving.deletion
-    if document is None or document.hold is None or document.unit.uid or not (deletion and deletion.requested):
+    if not (deletion and deletion.requested):
         return False
     return deletion.reason is DeletionReason.DECOMMISSION or document.hold.at == deletion.requested.at
 

@@ -98,7 +98,10 @@ def probe_claims(
     unit = prepared.units[name]
     found = list[Claims]()
     can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
-    if unit.is_script or not can_probe or (observed is not None and established(observed.claims)):
+    if unit.is_script or not can_probe:
+        return {}
+    if observed is not None and established(observed.claims):
+        # It has used a state before, so `continuity_error` decides instead.
         return {}
 
     def act(context: "UnitContext") -> Claims | Failed:
@@ -109,7 +112,9 @@ def probe_claims(
         context.check_claims = stop
         context.wants_only_claims = True
         outcome = plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
-        return found[0] if found else outcome if isinstance(outcome, Failed) else {}
+        if found:
+            return found[0]
+        return outcome if isinstance(outcome, Failed) else {}
 
     prober = replace(executor, claims=ClaimGuard(executor.invocation.states, executor.recorded), warnings=[])
     result = prober.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), act, spec=spec)

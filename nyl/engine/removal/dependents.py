@@ -119,8 +119,11 @@ class ForeignDependents(Struct, dict=True):
             if isinstance(self._read.get(used.environment), NylError):
                 found.append(f"{used.environment}/{used.unit}")
             for environment, names in self._names.items():
-                units = sorted(names.used_as(used, commits)) if environment != self.environment else ()
-                found += [f"{environment}/{unit}" for unit in units if _may_be_torn_down(names.state.desired.get(unit))]
+                if environment == self.environment:
+                    continue
+                for unit in sorted(names.used_as(used, commits)):
+                    if _may_be_torn_down(names.state.desired.get(unit)):
+                        found.append(f"{environment}/{unit}")
         return tuple(dict.fromkeys(found))
 
     def _users(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
@@ -166,6 +169,7 @@ class ForeignDependents(Struct, dict=True):
         if self.is_disposable or (len(declared) < 2 and not has_templates):
             return {}, []
         if not self.is_preview:
+            # Another environment may have deployed a consumer since the last fetch.
             self.states.invalidate()
         self.states.batch_all()
         # Previews outlive their template, so they are also read whenever that takes no further fetch.
@@ -203,7 +207,11 @@ def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tu
 def ledger_needs(ledger: Ledger) -> Needs:
     """Return `recorded_needs` for a run's latest documents."""
     recorded = ledger.recorded
-    return recorded_needs(recorded, {name: observed for name in recorded if (observed := ledger.observed_of(name))})
+    observed = {}
+    for name in recorded:
+        if document := ledger.observed_of(name):
+            observed[name] = document
+    return recorded_needs(recorded, observed)
 
 
 def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str]) -> Needs:
@@ -228,7 +236,9 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
         seen |= users
         found |= users & leaving
         pending += users - leaving
-    return frozenset(found - _reachable(unit, needs)) if found else frozenset()
+    if not found:
+        return frozenset()
+    return frozenset(found - _reachable(unit, needs))
 
 
 def teardown_order(needs: Needs) -> tuple[str, ...]:
@@ -311,6 +321,7 @@ def _references_to(
 
     With `producer`, the state of `environment`, or its `names`, references recorded before a rename or move also count.
     """
+    # Only callers of the released `references_to` pass `producer`.
     if names is None and producer is not None:
         names = RecordedNames(producer)
     recorded = names.state.desired.get(unit) if names else None
@@ -351,7 +362,9 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
 
 def _used_directories(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
     """Return the `DEPENDENCY_DIRECTORIES` of a unit's newest version and of its last success."""
-    versions = (document, last_success(document, observed) or document) if may_exist(document, observed) else ()
+    if not may_exist(document, observed):
+        return set()
+    versions = (document, last_success(document, observed) or document)
     return {directory for each in versions for directory in each.spec.get(DEPENDENCY_DIRECTORIES, ())}
 
 

@@ -106,7 +106,8 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         if not stays:
             document = _with_newest_policy(ledger, document, kinds)
             document = for_teardown(document, ledger.observed_of(name))
-        move = decide_lifecycle(document, kind, LeavingEffect.TEARDOWN if stays else kinds.leaving_effect(document))
+        effect = LeavingEffect.TEARDOWN if stays else kinds.leaving_effect(document)
+        move = decide_lifecycle(document, kind, effect)
         similar = ledger.look_alikes.get(name)
         move = with_successor(move, similar.address if similar and similar.shares_resources else None)
         if move.change is LifecycleChange.KEPT or not (deletes or move.change in RETURNS):
@@ -117,15 +118,19 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             ledger.drop(name)
         else:
             ledger.desired[name] = move.document
-    stored = ledger.snapshot.desired
-    updated = frozenset(
-        name
-        for name, document in ledger.desired.items()
-        if document.deletion
-        and name in stored
-        and policy_of(document.resolved_spec) != policy_of(stored[name].resolved_spec)
-    )
-    return Settlement(owned, moves, before, updated)
+    return Settlement(owned, moves, before, _with_changed_policy(ledger))
+
+
+def _with_changed_policy(ledger: Ledger) -> frozenset[str]:
+    """Return the leaving units whose deletion policy differs from the stored one."""
+    changed = set()
+    for name, document in ledger.desired.items():
+        stored = ledger.snapshot.desired.get(name)
+        if not document.deletion or stored is None:
+            continue
+        if policy_of(document.resolved_spec) != policy_of(stored.resolved_spec):
+            changed.add(name)
+    return frozenset(changed)
 
 
 def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
@@ -176,9 +181,9 @@ def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
 def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     """Return whether a new incarnation follows this one, as in a replacement or a kind change."""
     reason = document.deletion.reason if document.deletion else None
-    return reason is DeletionReason.KIND_CHANGE or (
-        document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
-    )
+    if reason is DeletionReason.KIND_CHANGE:
+        return True
+    return document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
@@ -307,11 +312,12 @@ def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) ->
     unit = document.unit
     receipt = observed.receipt if observed else None
     details: dict[str, Data | str | list[str]] = {"kind": unit.kind, "uid": unit.uid or ""}
-    if receipt is not None:
-        details["run"] = receipt.run
-    if receipt is not None and receipt.outputs:
+    if receipt is None:
+        return details
+    details["run"] = receipt.run
+    if receipt.outputs:
         details["outputs"] = receipt.outputs
-    if receipt is not None and receipt.artifacts:
+    if receipt.artifacts:
         details["artifacts"] = sorted(receipt.artifacts)
     return details
 

@@ -210,7 +210,8 @@ def _waiting_units(environment: str, deletions: Deletions, request: CommandLine 
             yield _kind_change(environment, name, document, decision)
         if decision.stop is not None and decision.status in _WAITS and name not in ended:
             yield _waits(deletions, document, decision.stop, request)
-        if (failure := deletions.failed_before_start.get(name)) and ended[name].is_denied:
+        failure = deletions.failed_before_start.get(name)
+        if failure and ended[name].is_denied:
             yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
         elif failure and request and ended[name].is_misunderstood:
             yield _not_requested(environment, name, failure, request)

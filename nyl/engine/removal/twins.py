@@ -55,6 +55,7 @@ class TwinSearch:
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
+            # A requested teardown overrides the guess, and a script that never started has nothing to delete.
             is_undecided = follows_source(document) and may_exist(document, observed)
             if document.unit.kind == SCRIPT_KIND and is_undecided and not self._is_kept(document):
                 yield document
@@ -90,7 +91,9 @@ class TwinSearch:
     def _remaining(self, document: DesiredUnit) -> Iterator[LookAlike]:
         name = document.unit.name
         result = result_of(document, self._ledger.observed_of(name))
-        for other in self._by_result.get(result, ()) if result else ():
+        if not result:
+            return
+        for other in self._by_result.get(result, ()):
             if other != name and not reads_own_name(document, UnitAddress(other, self._environment)):
                 yield from self._if_remaining(self._recorded[other], document)
 
@@ -120,9 +123,13 @@ class TwinSearch:
         name = document.unit.name
         driver = self._workspace.recorded_driver(document.unit)
         is_spared = name in self._spared and leaving.unit.name not in self._spared
-        if declared := self._scripts_of(self._environment).get(name):
+        declared = self._scripts_of(self._environment).get(name)
+        if declared:
             yield LookAlike(declared, True)
-        elif driver and document.unit.uid and (is_spared or self._ledger.is_held(name) or self._is_kept(document)):
+            return
+        if not (driver and document.unit.uid):
+            return
+        if is_spared or self._ledger.is_held(name) or self._is_kept(document):
             yield LookAlike(as_checked(document, driver, self._workspace).rendered, True)
 
     def _entering(self, document: DesiredUnit) -> Iterator[LookAlike]:
@@ -130,8 +137,10 @@ class TwinSearch:
         baselines = self._baselines()
         declared = self._units(self._commit, own).keys()
         # Nothing has entered another environment since a run of this commit, so those need not be rendered.
-        others = self._workspace.partial_project_at(self._commit).environments if baselines != [self._commit] else {}
-        for environment in (own, *sorted(others.keys() - {own})):
+        others: list[str] = []
+        if baselines != [self._commit]:
+            others = sorted(self._workspace.partial_project_at(self._commit).environments.keys() - {own})
+        for environment in (own, *others):
             for unit in self._scripts_of(environment).values():
                 is_equal = has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared)
                 if is_equal and (have_claims(document.spec, unit.spec) or self._enters(unit, environment, document)):
@@ -204,7 +213,10 @@ def record_twins(
     owned = prepared.kinds
     leaving = [name for name, each in recorded.items() if owned.get(name) != (each.unit.api_version, each.unit.kind)]
     search = TwinSearch(workspace, ledger, RecordedKinds(workspace.recorded_driver), prepared.source.commit)
-    twins = {each.unit.name: twin for each in search.scripts(leaving) if (twin := next(search.twins(each), None))}
+    twins = {}
+    for script in search.scripts(leaving):
+        if twin := next(search.twins(script), None):
+            twins[script.unit.name] = twin
     ledger.look_alikes = _find_look_alikes(prepared.units, ledger.snapshot, history) | twins
     for name, document in recorded.items():
         address = twins[name].address if name in twins else None
@@ -296,18 +308,13 @@ def _find_look_alikes(
     spec_of = cache(lambda name: _comparable(units[name].rendered.spec, units[name].driver, changed))
     found = {}
     for name, document in leaving.items():
-        successor = document.deletion.successor if document.deletion else None
-        # Earlier versions created a second unit when a rename was reverted.
-        successor = successor or next((old for old in moved_from(document.spec) if old in units), None)
+        successor = _recorded_successor(document, units)
         if successor is not None and successor in declared and not _is_separate(document, declared[successor]):
             found[name] = LookAlike(declared[successor], True)
             continue
         # After a --unit run or a hold, the successor may have run before the deletion was recorded.
         candidates = units.keys() if document.deletion is None and name not in ownership else new
-        kind = (document.unit.api_version, document.unit.kind)
-        others = [units[other].rendered for other in sorted(candidates)]
-        others = [other for other in others if (other.api_version, other.kind) == kind]
-        others = [other for other in others if not _is_separate(document, other)]
+        others = _possible_successors(document, [units[other].rendered for other in sorted(candidates)])
         if not others:
             continue
         # Without the history, a `movedFrom` that matches no record may be the end of a chain that starts here.
@@ -316,10 +323,26 @@ def _find_look_alikes(
             found[name] = LookAlike(moved, True)
             continue
         old = _comparable(document.spec, units[others[0].name].driver, changed)
-        matches = [match for other in others if (match := _compare(old, spec_of(other.name), other))]
+        comparisons = (_compare(old, spec_of(other.name), other) for other in others)
+        matches = [match for match in comparisons if match]
         if matches:
             found[name] = max(matches, key=lambda match: match.shares_resources)
     return found
+
+
+def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
+    """Return the successor that an earlier run found, or else a former name that is declared again."""
+    if leaving.deletion and leaving.deletion.successor:
+        return leaving.deletion.successor
+    # Earlier versions created a second unit when a rename was reverted.
+    return next((old for old in moved_from(leaving.spec) if old in units), None)
+
+
+def _possible_successors(leaving: DesiredUnit, candidates: Iterable[RenderedUnit]) -> list[RenderedUnit]:
+    """Return the candidates of the same kind, unless their claims show that they are separate."""
+    kind = (leaving.unit.api_version, leaving.unit.kind)
+    of_same_kind = (other for other in candidates if (other.api_version, other.kind) == kind)
+    return [other for other in of_same_kind if not _is_separate(leaving, other)]
 
 
 def _is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
@@ -355,4 +378,6 @@ def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | N
     if rendered.kind == SCRIPT_KIND:
         return None
     equal = [before.get(field) == after.get(field) for field in before.keys() | after.keys()]
-    return LookAlike(rendered, False) if equal.count(False) == 1 and sum(equal) >= _SHARED_FIELDS else None
+    if equal.count(False) == 1 and sum(equal) >= _SHARED_FIELDS:
+        return LookAlike(rendered, False)
+    return None

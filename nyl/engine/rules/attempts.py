@@ -57,7 +57,9 @@ def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
         return None
     if succeeded := attempts_of(document, observed).succeeded:
         return succeeded
-    return replace(document, attempts=None) if document.execution_key == observed.receipt.execution_key else None
+    if document.execution_key != observed.receipt.execution_key:
+        return None
+    return replace(document, attempts=None)
 
 
 def is_reverted(key: str | None, observed: ObservedUnit | None) -> bool:
@@ -103,6 +105,7 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
         return ()
     producers = [*attempts_of(document, observed).producers, *declared_producers(document)]
     if observed is not None and observed.receipt is not None and last_success(document, observed) is None:
+        # The spec of the last success was not kept, so only its receipt still names its producers.
         cited = observed.receipt.provenance.values()
         producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in cited]
     return tuple(dict.fromkeys(producers))
@@ -113,7 +116,10 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
     for origin in document.provenance.values():
         yield Producer(origin.unit, origin.environment, origin.uid)
     for entry in document.spec.get("dependsOn", ()):
-        yield Producer(entry) if isinstance(entry, str) else Producer(entry["unit"], entry.get("environment"))
+        if isinstance(entry, str):
+            yield Producer(entry)
+        else:
+            yield Producer(entry["unit"], entry.get("environment"))
 
 
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:

@@ -107,7 +107,8 @@ def script_claims(document: DesiredUnit, observed: ObservedUnit | None) -> Claim
     if not may_exist(document, observed):
         return {}
     succeeded = last_success(document, observed)
-    return {**named_claims(document.spec), **dict.fromkeys(named_claims(succeeded.spec) if succeeded else ())}
+    applied = named_claims(succeeded.spec) if succeeded else {}
+    return {**named_claims(document.spec), **dict.fromkeys(applied)}
 
 
 def without_dropped_claims(owner: Claimant, declared: Mapping[str, RenderedUnit]) -> Claimant:
@@ -306,26 +307,28 @@ def continuity_error(unit: Claimant, found: Claims) -> NylError | None:
     for resource, instance in _instances(recorded).items():
         if instance in instances.values() or (instance is None and found.get(resource)):
             continue
-        if resource not in found:
-            problem = f"is now configured for {', '.join(found) or 'an empty location'}"
-            remedy = (
-                "restore the previous configuration, or migrate the data (Terraform: `init -migrate-state`; "
-                "Terragrunt: `backend migrate OLD NEW`)"
-            )
-            if any(found.values()):
-                remedy = "restore the previous configuration, or check that the new location has the migrated data"
-        else:
-            problem = f"now finds {instances[resource]} there" if found[resource] else "it no longer exists"
-            remedy = "restore it from a backup, or run nyl where it is available"
-        return _error(
-            unit,
-            f"Unit {unit} was applied to {resource}{f' ({instance})' if instance else ''}, but {problem}.",
-            Sentence(
-                remedy, "; to accept the change and stop tracking the old resource, run ", _forget(unit, claims=True)
-            ),
-            Code.RESOURCE_CHANGED,
-        )
+        return _changed_error(unit, resource, instance, found)
     return None
+
+
+def _changed_error(unit: Claimant, resource: str, instance: str | None, found: Claims) -> NylError:
+    """Describe what a unit found in place of a resource that it applied."""
+    if resource in found:
+        problem = f"now finds {_instances(found)[resource]} there" if found[resource] else "it no longer exists"
+        remedy = "restore it from a backup, or run nyl where it is available"
+    else:
+        problem = f"is now configured for {', '.join(found) or 'an empty location'}"
+        remedy = (
+            "restore the previous configuration, or migrate the data (Terraform: `init -migrate-state`; "
+            "Terragrunt: `backend migrate OLD NEW`)"
+        )
+        if any(found.values()):
+            remedy = "restore the previous configuration, or check that the new location has the migrated data"
+    message = f"Unit {unit} was applied to {resource}{f' ({instance})' if instance else ''}, but {problem}."
+    fix = Sentence(
+        remedy, "; to accept the change and stop tracking the old resource, run ", _forget(unit, claims=True)
+    )
+    return _error(unit, message, fix, Code.RESOURCE_CHANGED)
 
 
 def _outdated_error(unit: Claimant, found: Claims) -> NylError | None:
@@ -378,8 +381,11 @@ def _successor(
     sources = before.get(leaving.declaration, leaving).sources
     refused = {unit.declaration for unit in owners if unit.refused and not leaving.is_same_unit(unit)}
     for unit in unproven_units(leaving, before, declared, owners):
-        similar = unit.claims is None or (unit.sources and unit.name == leaving.name) or unit.sources & sources
-        if similar or unit.declaration in refused:
+        has_same_name = unit.sources and unit.name == leaving.name
+        has_same_source = unit.sources & sources
+        # Unknown claims may turn out to be the leaving unit's, and refused ones may have been.
+        may_be_same_state = unit.claims is None or unit.declaration in refused
+        if has_same_name or has_same_source or may_be_same_state:
             return unit
     return None
 
@@ -398,7 +404,8 @@ def _directories(resource: str) -> list[str]:
 
 def _first_conflict(unit: Claimant, others: Iterable[Claimant]) -> tuple[Claimant, str] | None:
     for other in others:
-        if (resource := shared_resource(unit.claims, other.claims)) and not unit.is_same_unit(other):
+        resource = shared_resource(unit.claims, other.claims)
+        if resource and not unit.is_same_unit(other):
             return other, resource
     return None
 
