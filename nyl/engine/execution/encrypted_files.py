@@ -65,7 +65,9 @@ class _Guard:
         # A plan step may have replaced a file with a link, whose target must keep its permissions.
         files = [file for file in self._errors if file.is_file() and not file.is_symlink()]
         self._watch = watch_opens(files)
-        for file in files if self._may_have_effects or self._watch is None else ():
+        if self._watch is not None and not self._may_have_effects:
+            return  # While the unit only plans, the watch is enough.
+        for file in files:
             if self._removes:
                 file.unlink()
             else:

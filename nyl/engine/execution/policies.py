@@ -57,7 +57,8 @@ class PolicyCheck(Struct, frozen=True):
             message = "the driver has the capability `policy`, but its plan has no document"
             return Failed(FailureCategory.DRIVER_ERROR, True, message, started=False)
         results: dict[object, PolicyResult] = {}
-        for version in self.versions if planned.document else ():
+        versions = self.versions if planned.document else ()
+        for version in versions:
             outcome, output = self._check(version, planned.document, context, without_credentials)
             if context.cancellation.cancelled:
                 return Failed(FailureCategory.START, True, "the run was cancelled during a policy check", started=False)
@@ -75,7 +76,8 @@ class PolicyCheck(Struct, frozen=True):
         policy = version.policy
         output = _Output(context.sink)
         is_ambiguous = sum(each.policy.name == policy.name for each in self.versions) > 1
-        context.sink(f"Checking policy {policy.name}{f' from {version.origin}' if is_ambiguous else ''}")
+        origin = f" from {version.origin}" if is_ambiguous else ""
+        context.sink(f"Checking policy {policy.name}{origin}")
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.ending_with(error.diagnostic.message)
         admitted = admit_unit(policy.spec, self.invocation.workspace.environ, self.invocation.secrets)

@@ -213,23 +213,35 @@ def condition_checkpoint(
     work: Work = Work.EXECUTION,
 ) -> Checkpoint:
     """Return the checkpoint of failed or uncertain work, keeping the receipt, repair and teardown progress."""
-    failed = isinstance(outcome, Failed)
-    condition = Condition(
-        state=ConditionState.FAILED if failed else ConditionState.UNCERTAIN,
-        run=facts.run,
-        since=now,
-        reason=outcome.message if isinstance(outcome, Failed) else outcome.reason,
-        execution_key=document.execution_key,
-        category=str(outcome.category) if isinstance(outcome, Failed) else None,
-        retryable=isinstance(outcome, Failed) and outcome.retryable,
-        work=work,
-        unstarted=isinstance(outcome, Failed) and not outcome.started and work is Work.EXECUTION,
-    )
+    if isinstance(outcome, Failed):
+        condition = Condition(
+            state=ConditionState.FAILED,
+            run=facts.run,
+            since=now,
+            reason=outcome.message,
+            execution_key=document.execution_key,
+            category=str(outcome.category),
+            retryable=outcome.retryable,
+            work=work,
+            unstarted=not outcome.started and work is Work.EXECUTION,
+        )
+    else:
+        condition = Condition(
+            state=ConditionState.UNCERTAIN,
+            run=facts.run,
+            since=now,
+            reason=outcome.reason,
+            execution_key=document.execution_key,
+            category=None,
+            retryable=False,
+            work=work,
+            unstarted=False,
+        )
     receipt = recorded.receipt if recorded else None
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
     claims = recorded.claims if recorded else {}
     observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
-    return Checkpoint(observed, effects=not failed, work=work)
+    return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
 
 
 def new_artifacts(results: Mapping[str, Checkpoint]) -> dict[str, Mapping[str, Data]]:
@@ -239,15 +251,13 @@ def new_artifacts(results: Mapping[str, Checkpoint]) -> dict[str, Mapping[str, D
 
 def drift_repaired(ended: Mapping[str, Ended]) -> tuple[str, ...]:
     """Return the sorted units that were executed to repair drift, excluding those forced by --reapply."""
-    return tuple(
-        sorted(
-            name
-            for name, result in ended.items()
-            if result.started.decision.drifted
-            and not result.started.decision.forced
-            and isinstance(result.outcome, Succeeded)
-        )
-    )
+    repaired = []
+    for name, result in ended.items():
+        decision = result.started.decision
+        is_repair = decision.drifted and not decision.forced
+        if is_repair and isinstance(result.outcome, Succeeded):
+            repaired.append(name)
+    return tuple(sorted(repaired))
 
 
 def approval_of(facts: RunFacts, decision: Decision) -> Data | None:

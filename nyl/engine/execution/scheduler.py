@@ -379,7 +379,8 @@ class Scheduler:
         starting = {name: agenda.begin(name) for name in names if name not in dispatch.evaluations}
         resolved_by = self._clock.now() + timeout
         # An evaluation has no start record, and needs a push only to extend the lease.
-        if self._must_push or starting or (names and resolved_by > self._session.lease.deadline):
+        outlasts_lease = bool(names) and resolved_by > self._session.lease.deadline
+        if self._must_push or starting or outlasts_lease:
             timeouts = [starting[name].unit.rendered.timeout if name in starting else timeout for name in names]
             # With no unit running, the run resolves, prepares teardowns or writes its transition.
             if not self._push(starting, (dispatcher.due(timeouts) or resolved_by) + self._grace, dispatch):
@@ -443,5 +444,7 @@ class Scheduler:
 def _continues(ended: Ended, before: ObservedUnit | None) -> bool:
     """Return whether a waiting teardown continues in this run, which requires that it made progress."""
     outcome = ended.outcome
+    if not (isinstance(outcome, Waiting) and outcome.again):
+        return False
     wait = before.teardown if before else None
-    return isinstance(outcome, Waiting) and outcome.again and (wait is None or wait.progress != outcome.progress)
+    return wait is None or wait.progress != outcome.progress

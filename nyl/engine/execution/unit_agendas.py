@@ -120,13 +120,7 @@ class Executions(Struct, frozen=True):
         previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous is not None:
             document = replace(document, previous_commit=previous)
-        found = self.probe(document, observed) if self.probe else None
-        commit = self.facts.source_commit
-        failure = found if isinstance(found, Failed) else None
-        if isinstance(found, Failed):
-            document = replace(document, claims=(recorded.claims if recorded else None) or {})
-        elif request := self.claims and self.claims.request(document, Work.EXECUTION, self.ledger, commit, found):
-            document = replace(document, claims=request.reserved)
+        document, failure = self._reserve_claims(document, recorded, observed)
         if self.is_preview and not self._is_refused(name):
             document = with_own_version(document, observed)
         decision = resolution.decision
@@ -140,6 +134,22 @@ class Executions(Struct, frozen=True):
             lambda: _retryable_if_unstarted(failure or self.execute(unit, document, receipt, allowed)),
             changes_of(unit, resolution, self.ledger),
         )
+
+    def _reserve_claims(
+        self, document: DesiredUnit, recorded: DesiredUnit | None, observed: ObservedUnit | None
+    ) -> tuple[DesiredUnit, Failed | None]:
+        """Return the start record with its claims, and the failure if they could not be read."""
+        found = None
+        if self.probe:
+            found = self.probe(document, observed)
+        if isinstance(found, Failed):
+            previous = recorded.claims if recorded else None
+            return replace(document, claims=previous or {}), found
+        if self.claims:
+            request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, found)
+            if request:
+                return replace(document, claims=request.reserved), None
+        return document, None
 
     def _is_refused(self, name: str) -> bool:
         request = self.claims.requests.get(name) if self.claims else None

@@ -143,9 +143,6 @@ def status_verdict(
     receipt = observed.receipt if observed else None
     state = UnitState.RUNNING if unit.name in running else _state_of(resolution, observed)
     is_new = receipt is None and (observed is None or observed.condition is None)
-    recorded = ledger.desired_of(unit.name)
-    expected = resolution.key or (recorded.execution_key if recorded else None)  # no key: blocked, or not evaluated
-    current = receipt is not None and receipt.execution_key == expected and not ledger.has_attempt(unit.name)
     reason = "" if state is UnitState.READY and is_new else resolution.decision.reason
     condition = observed.condition if observed and state is UnitState.FAILED else None
     if condition and condition.retryable:
@@ -161,7 +158,7 @@ def status_verdict(
         outputs=_outputs(unit, observed),
         category=condition.category if condition else None,
         retryable=condition.retryable if condition else None,
-        receipt="none" if receipt is None else "current" if current else "outdated",
+        receipt=_receipt_status(unit.name, resolution, ledger),
         health=health_of(observed, ledger.snapshot),
         attestations=declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
         or undeclared_reports(observed, ledger.snapshot),
@@ -217,7 +214,8 @@ def imported_report(
     A failed or uncertain condition takes precedence over an `imported` receipt. `otherwise` applies with neither.
     """
     result = _imported_result(observed, otherwise, imported=imported)
-    condition, receipt = (observed.condition, observed.receipt) if observed else (None, None)
+    condition = observed.condition if observed else None
+    receipt = observed.receipt if observed else None
     if condition is not None:
         return UnitReport(
             name,
@@ -281,11 +279,14 @@ def condition_warnings(
     reports = list(units)
     if source is not None and source.is_preview:  # `nyl preview up` abandons the teardown of a declared unit
         teardowns = ()
-    conditions = [
-        about_teardown(warning) if report.unit in teardowns else warning
-        for report in reports
-        if (warning := condition_warning(environment, report, None if report.unit in teardowns else source, request))
-    ]
+    conditions = []
+    for report in reports:
+        is_teardown = report.unit in teardowns
+        warning = condition_warning(environment, report, None if is_teardown else source, request)
+        if warning and is_teardown:
+            conditions.append(about_teardown(warning))
+        elif warning:
+            conditions.append(warning)
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
 
 
@@ -367,8 +368,21 @@ def _recovers(unit: CheckedUnit, resolution: Resolution) -> bool:
 def _shown_kind(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> str:
     """Return the kind to display: the recorded kind for a held incarnation, otherwise the declared kind."""
     recorded = ledger.desired_of(unit.name)
-    runs = recorded is not None and recorded.unit.uid is not None and resolution.status is DecisionStatus.HELD
-    return recorded.unit.kind if recorded is not None and runs else unit.rendered.kind
+    if recorded is None or recorded.unit.uid is None:
+        return unit.rendered.kind
+    return recorded.unit.kind if resolution.status is DecisionStatus.HELD else unit.rendered.kind
+
+
+def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
+    observed = ledger.observed_of(name)
+    if observed is None or observed.receipt is None:
+        return "none"
+    recorded = ledger.desired_of(name)
+    recorded_key = recorded.execution_key if recorded else None
+    expected = resolution.key or recorded_key  # A unit that is blocked or not evaluated has no key.
+    if observed.receipt.execution_key == expected and not ledger.has_attempt(name):
+        return "current"
+    return "outdated"
 
 
 def _last_run(observed: ObservedUnit | None) -> str | None:

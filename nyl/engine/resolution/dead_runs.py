@@ -90,11 +90,13 @@ def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
     landed = lease is not None and lease.state is LeaseState.LANDED
     # A landed lease proves that these runs are in the state, even if their refs have not been deleted yet.
     recorded_already = {lease.run, *lease.consumed} if lease is not None and landed else set()
-    return {
-        run: ref
-        for run, ref in snapshot.runs.items()
-        if run not in recorded_already and needs_import(ref) and (run in broken or not is_live(ref.record, now))
-    }
+    importable = {}
+    for run, ref in snapshot.runs.items():
+        if run in recorded_already or not needs_import(ref):
+            continue
+        if run in broken or not is_live(ref.record, now):
+            importable[run] = ref
+    return importable
 
 
 def interrupted_commit(snapshot: StateSnapshot, now: Instant) -> str | None:

@@ -84,8 +84,10 @@ class Forks:
                 return _Fork(Relation.CONTAINS)
             refs = SourceRemote(self._workspace).refs
             is_older = precedes(repository, refs, tip, deployed.commit, ())
-            if is_older is not False:
-                return _Fork(Relation.OLDER if is_older else Relation.UNKNOWN)
+            if is_older is None:
+                return _Fork(Relation.UNKNOWN)
+            if is_older:
+                return _Fork(Relation.OLDER)
             base = fetch_merge_base(refs, deployed.commit, tip)
             return _Fork(Relation.CONTAINS) if base == deployed.commit else _Fork(Relation.DIVERGED, base)
         return _Fork(Relation.UNKNOWN)

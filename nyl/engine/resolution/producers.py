@@ -241,7 +241,10 @@ class ForeignProducers(Struct, dict=True):
         name = address.environment or ""
         later = (self._names(other) for other in self._later_environments if other != name)
         renamed = [each.state for each in later if isinstance(each, RecordedNames) and name in each.environment_names]
-        return min(renamed, key=lambda state: state.record.initialized_at).environment if renamed else name
+        if not renamed:
+            return name
+        oldest = min(renamed, key=lambda state: state.record.initialized_at)
+        return oldest.environment
 
     def _undeclared(self, address: UnitAddress) -> Unavailable:
         """Explain an environment that no declaration and no readable state names."""
