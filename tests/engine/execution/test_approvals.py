@@ -10,9 +10,10 @@ from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from nyl.engine.rules.permissions import Consent
+from nyl.engine.rules.permissions import Consent, Permission
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 from tests.engine.builders import HOLD, KEY, OTHER_KEY, codes, desired
+from tests.engine.rules.tables import STARTED, table
 
 DIGEST = "sha256:" + "d" * 64
 DB = Approvals({"db": None})
@@ -102,6 +103,53 @@ def test_a_unit_that_is_inspected_first_is_approved_with_everything_if_it_then_w
 def test_nothing_else_is_approved_with_everything(status: DecisionStatus) -> None:
     bound = bind_approvals(ALL, among(status))
     assert (bound.executions, bound.warnings) == ({}, ())
+
+
+def test_a_started_teardown_is_not_approved_again_with_everything() -> None:
+    started = replace(LEAVING, resolved_spec={"approval": "manual"}, deletion=STARTED)
+    assert bind_approvals(ALL, among(WAITS, KEY, started)).teardowns == {}
+
+
+def test_a_held_teardown_is_left_out_of_everything() -> None:
+    held = replace(LEAVING, resolved_spec={"approval": "manual"}, lifecycle=LifecycleState.HELD, hold=HOLD)
+    bound = bind_approvals(ALL, among(WAITS, KEY, held))
+    assert (bound.teardowns, bound.warnings) == ({}, ())
+
+
+@table(
+    "fields, is_approved",
+    {
+        "when destructive": ({"limit": Permission(destruction_needs_approval=True)}, True),
+        "another limit": ({"limit": Permission(destruction_needs_showing=True)}, False),
+        "unsafe, but not inspected": ({"unsafe": True}, False),
+    },
+)
+def test_a_ready_unit_is_approved_with_everything_if_its_plan_may_need_it(fields, is_approved):
+    resolution = Resolution(Decision(DecisionStatus.READY, **fields), KEY)
+    assert bool(bind_approvals(ALL, Approvable("dev", {"db": resolution})).executions) is is_approved
+
+
+@table(
+    "status, copied, follow_ons, consent",
+    {
+        "planned to follow": (
+            DecisionStatus.BLOCKED,
+            {"db"},
+            {"db"},
+            Consent("", by_person=False, covers_any_key=True),
+        ),
+        "not in the plan": (DecisionStatus.BLOCKED, {"db"}, set(), None),
+        "approved by a person": (DecisionStatus.BLOCKED, set(), {"db"}, None),
+        "no longer blocked": (WAITS, {"db"}, {"db"}, Consent(KEY, by_person=False)),
+    },
+)
+def test_only_a_reviewed_plan_approves_a_blocked_unit(status, copied, follow_ons, consent):
+    bound = bind_approvals(replace(DB, copied=frozenset(copied)), replace(among(status), follow_ons=follow_ons))
+    assert bound.executions.get("db") == consent
+
+
+def test_a_unit_without_a_plan_digest_is_approved_by_its_key() -> None:
+    assert bind_approvals(DB, among(digests=False)).executions == {"db": Consent(KEY)}
 
 
 def test_an_explicit_digest_takes_precedence() -> None:

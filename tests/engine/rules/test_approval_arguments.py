@@ -53,3 +53,14 @@ def test_units_name_one_of_the_selected_environments(text: str, reported: str) -
     with pytest.raises(NylError, match=reported) as rejected:
         approvals_by_environment([text], ["dev", "prod"])
     assert codes(rejected.value) == ["NYL-USAGE"]
+
+
+def test_a_digest_counts_as_copied_only_in_its_environment() -> None:
+    found = approvals_by_environment(["dev/db", "dev/web", "prod/db"], ["dev", "prod"], copied="dev/db prod/web")
+    assert (found["dev"].copied, found["prod"].copied) == ({"db"}, set())
+
+
+def test_either_option_counts_as_an_approval() -> None:
+    assert Approvals({"db": None}).any
+    assert Approvals(everything=True).any
+    assert not Approvals().any

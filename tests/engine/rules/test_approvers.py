@@ -54,6 +54,19 @@ def test_the_first_source_that_knows_decides(approvers: ApproverSources, found: 
     assert approvers(QUESTION) == found
 
 
+@pytest.mark.parametrize(
+    ("approvers", "asks"),
+    [
+        (ApproverSources(USER, RUN, lookups=(refuses,)), True),
+        (ApproverSources(USER, RUN), False),
+        (ApproverSources(USER, None, lookups=(refuses,)), False),
+        (ApproverSources(USER, RUN, ("bob",), lookups=(refuses,)), False),
+    ],
+)
+def test_a_lookup_runs_only_in_ci_and_without_identity_options(approvers: ApproverSources, asks: bool) -> None:
+    assert approvers.asks is asks
+
+
 def test_a_record_shows_whether_a_change_was_reviewed() -> None:
     plain = {"by": ["alice"], "source": "production gate", "identity": "verified", "url": RUN}
     assert ALICE.record(None) == {**plain, "digest": None, "reviewed": False}
@@ -131,6 +144,10 @@ def test_a_lookup_that_hangs_is_ended(tmp_path: Path, script: str) -> None:
         ({"source": 1}, "`source` must be a single-line string"),
         ({"url": "ci.example/run/1"}, "`url` must be an http"),
         ({"url": "https://user:word@ci.example/1"}, "`url` must be an http"),
+        ({"source": "x" * 1001}, "`source` must be a single-line string"),
+        ({"url": "https:///run/1"}, "`url` must be an http"),
+        ({"url": "ftp://ci.example/run/1"}, "`url` must be an http"),
+        ({"url": "https://ci.example/run\n/1"}, "`url` must be an http"),
         ({"url": "https://[1"}, "`url` must be an http"),
         ({"when": "now"}, "unknown field 'when'"),
     ],

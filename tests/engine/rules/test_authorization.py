@@ -7,6 +7,7 @@ from nyl.engine.rules.approvals import (
     ApprovalSubject,
     approval_covers,
     approve_option,
+    manual_approval_reason,
     missing_approval_reason,
 )
 from nyl.engine.rules.permissions import Consent
@@ -35,6 +36,10 @@ ANOTHER = Consent(OTHER_KEY)
         (replace(UNIT, policy=REVIEWED), None, NEED, NEED),
         (replace(UNIT, policy=REVIEWED), replace(GIVEN, digest=DIGEST), NEED, ""),
         (replace(UNIT, replanned=DIGEST), replace(GIVEN, digest=KEY), NEED, f"new digest is {DIGEST}"),
+        (UNIT, replace(ANOTHER, covers_any_key=True), NEED, ""),
+        (UNIT, ANOTHER, NEED, NEED),
+        (ApprovalSubject(KEY, repaired=True), GIVEN, NEED, NEED),
+        (ApprovalSubject(KEY, repaired=True), replace(GIVEN, digest=DIGEST), NEED, ""),
         (ApprovalSubject(KEY), None, "", ""),
         (ApprovalSubject(KEY), ANOTHER, "", ""),
         (ApprovalSubject(KEY), replace(ANOTHER, digest=DIGEST), "", "execution key changed"),
@@ -82,3 +87,8 @@ def test_the_option_that_approves_matches_the_policy(
     policy: ApprovalPolicy | None, digest: str | None, option: str
 ) -> None:
     assert approve_option("db", policy, digest) == option
+
+
+def test_only_a_policy_requires_a_manual_approval() -> None:
+    assert manual_approval_reason(BY_KEY) == "it needs an approval (approval: manual)"
+    assert manual_approval_reason(None) == ""

@@ -6,14 +6,16 @@ import pytest
 
 from nyl.core.canonical import digest, keyed_digest
 from nyl.core.structs import replace
+from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
-from nyl.engine.rules.permissions import Ceiling, Consent, Permission, allowed_change, check_change
+from nyl.engine.rules.permissions import Ceiling, Consent, LimitExceeded, Permission, allowed_change, check_change
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedUnit,
     ShownUnit,
     _Preview,
+    as_permission,
     change_limit,
     incarnation_digest,
     limit_teardown_to_shown,
@@ -21,6 +23,7 @@ from nyl.engine.rules.reviewed_plan import (
     review_deletion,
     review_execution,
 )
+from nyl.project.resources import Enforcement
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
 from tests.engine.builders import KEY, OTHER_KEY, desired
 from tests.engine.rules.tables import table, with_identity
@@ -112,6 +115,9 @@ def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, target
         "a shown digest": (shown(Consent(digest="old"), Consent(digest="new")), _ACTIONS),
         "a teardown that was not shown": (shown(is_teardown=True), set()),
         "a teardown that was only approved": (approved(shown(is_teardown=True), "new"), set()),
+        "a shown teardown": (shown(Consent(teardown=True), is_teardown=True), UNSEEN),
+        "a teardown that was shown as an execution": (shown(Consent(), is_teardown=True), set()),
+        "a teardown without --shown": (Permission(is_teardown=True), _ACTIONS),
         "a teardown's shown digest": (shown(Consent(digest="new"), is_teardown=True), _ACTIONS),
     },
 )
@@ -155,6 +161,27 @@ def test_only_a_persons_approval_of_the_digest_waives_a_policy(consent, waives):
 def test_the_released_form_of_a_limit_still_applies():
     assert _covered(change_limit(non_destructive=True, approved="new")) == HARMLESS
     assert _covered(change_limit(approved="old")) == set()
+    assert as_permission("old") == change_limit(approved="old")
+    assert as_permission(None) == Permission()
+    assert as_permission(BEHIND) == BEHIND
+
+
+@table(
+    "permission, needs_plan",
+    {
+        "only an approved digest": (approved(Permission(), "new"), False),
+        "a ceiling": (BEHIND, True),
+        "when destructive": (WHEN_DESTRUCTIVE, True),
+        "--shown": (shown(), True),
+    },
+)
+def test_a_driver_submits_its_plan_only_if_a_limit_needs_it(permission, needs_plan):
+    assert permission.needs_plan is needs_plan
+
+
+@pytest.mark.parametrize("cause", [Cause.NEWER_COMMIT, Cause.OUTSIDE_PLAN])
+def test_an_approval_lifts_every_limit_except_a_newer_commit(cause):
+    assert LimitExceeded("new", "why", cause=cause).stop.needs_consent is (cause is not Cause.NEWER_COMMIT)
 
 
 TEXT_ONLY, DESTROYS = Planned("changes", "new"), Planned("changes", "new", ("web",))
@@ -318,3 +345,29 @@ def test_a_person_accepts_only_the_destruction_that_was_shown(verdict, destructi
 )
 def test_a_shown_plan_covers_no_further_destruction(shown, planned, is_covered):
     assert shown.covers(planned) is is_covered
+
+
+def test_a_fingerprint_is_evaluated_with_the_previewed_values():
+    entry = replace(PREVIEWED, preview=_Preview(fingerprint_values={"/id": "assumed"}))
+    digests = {"assumed": "own", "real": "other"}
+    review = review_execution(
+        entry, "Any", "key", lambda values: digests[values["/id"]], reports_digest=False, references={"/id": "real"}
+    )
+    assert review == ReviewDecision()
+
+
+def test_a_teardown_outside_the_plan_keeps_that_reason():
+    assert limit_teardown_to_shown(ReviewDecision("why"), [], reports_digest=False).refusal == "why"
+
+
+@table(
+    "permission, outcome, cause",
+    {
+        "a passed policy": (Permission(), PolicyOutcome.PASS, None),
+        "a failed policy": (Permission(), PolicyOutcome.FAIL, Cause.POLICY_WAIVER),
+        "a failed policy and a newer commit": (BEHIND, PolicyOutcome.FAIL, Cause.NEWER_COMMIT),
+    },
+)
+def test_a_failed_policy_asks_for_a_waiver_unless_another_stop_comes_first(permission, outcome, cause):
+    stop = check_change(DESTROYS, permission, [PolicyResult("cost", Enforcement.APPROVAL, outcome, "commit", "")])
+    assert (stop and stop.cause) == cause

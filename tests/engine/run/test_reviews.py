@@ -1,0 +1,89 @@
+"""How --plan, --shown and a newer tip combine to limit an execution or a deletion."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from nyl.core.structs import replace
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.permissions import Ceiling, Consent, Permission
+from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan
+from nyl.engine.run.reviews import Reviews, limit_work
+from nyl.units.commands.driver import CommandDriver
+from nyl.units.driver import Capability
+from tests.engine.builders import KEY, check, observed, uncertain, unit
+from tests.engine.rules.tables import OMISSION, REQUESTED, STARTED, deleting, table
+
+EMPTY_PLAN = ReviewedPlan(KEY, {})
+INVALID_TIP = SimpleNamespace(deletion_refusal="it waits", destruction_refusal=lambda _: "it waits")
+VALID_TIP = SimpleNamespace(deletion_refusal="", destruction_refusal=lambda _: "")
+SHOWN_ONLY = Permission(destruction_needs_showing=True)
+
+
+class Planning(CommandDriver):
+    def capabilities(self, spec):
+        return frozenset({Capability.PLAN})
+
+
+def reviews(plan=None, shown=None, tip=None, *, reports_digest=False, condition=None):
+    own = SimpleNamespace(review=lambda *_: ReviewDecision("not in the plan"))
+    kinds = SimpleNamespace(reports_digest=lambda _: reports_digest)
+    return Reviews(own, kinds, plan, shown, tip, lambda name: observed(name, condition=condition))
+
+
+@table(
+    "limits, driver, expected",
+    {
+        "--plan": (reviews(EMPTY_PLAN), CommandDriver(), ReviewDecision("not in the plan")),
+        "--shown": (reviews(shown={}), Planning(), ReviewDecision(limit=SHOWN_ONLY)),
+        "a tip that differs": (
+            reviews(tip=INVALID_TIP),
+            Planning(),
+            ReviewDecision(limit=Permission(Ceiling(newer_commit="it waits"))),
+        ),
+        "a tip that agrees": (reviews(tip=VALID_TIP), Planning(), ReviewDecision()),
+        "a driver without plans": (reviews(shown={}, tip=INVALID_TIP), CommandDriver(), ReviewDecision()),
+    },
+)
+def test_an_execution_gets_the_limits_that_its_driver_can_obey(limits, driver, expected):
+    assert limits.execution(replace(check(unit("db"))["db"], driver=driver), KEY, {}) == expected
+
+
+DIED_PLANNING = reviews(tip=INVALID_TIP, reports_digest=True, condition=uncertain())
+
+
+@table(
+    "limits, deletion, cause",
+    {
+        "not in the plan": (reviews(EMPTY_PLAN), OMISSION, Cause.OUTSIDE_PLAN),
+        "requested, but not in the plan": (reviews(EMPTY_PLAN), REQUESTED, Cause.OUTSIDE_PLAN),
+        "a valid tip": (reviews(tip=VALID_TIP), OMISSION, None),
+        "an invalid tip": (reviews(tip=INVALID_TIP), OMISSION, Cause.NEWER_COMMIT),
+        "not shown": (reviews(shown={}), OMISSION, Cause.UNSEEN),
+        "shown": (reviews(shown={"db": [Consent(teardown=True)]}), OMISSION, None),
+        "started": (reviews(shown={}, tip=INVALID_TIP, reports_digest=True), STARTED, None),
+        "a script that was interrupted": (reviews(tip=INVALID_TIP, condition=uncertain()), STARTED, None),
+        "interrupted, perhaps before its plan was checked": (DIED_PLANNING, STARTED, Cause.NEWER_COMMIT),
+        "requested and interrupted": (DIED_PLANNING, REQUESTED, None),
+    },
+)
+def test_a_teardown_stops_for_the_first_limit_that_applies(limits, deletion, cause):
+    stop = limits.deletion("db", deleting(deletion), LeavingEffect.TEARDOWN).stop
+    assert (stop and stop.cause) == cause
+
+
+def test_a_release_need_not_be_shown():
+    document = replace(deleting(), deletion=None)
+    assert reviews(shown={}).deletion("db", document, LeavingEffect.RELEASE) == ReviewDecision()
+
+
+@pytest.mark.parametrize(
+    ("plan", "shown", "tip", "count"),
+    [(None, None, None, 0), (EMPTY_PLAN, None, None, 1), (None, {}, None, 1), (None, None, VALID_TIP, 1)],
+)
+def test_any_limit_makes_a_run_review_its_work(plan, shown, tip, count):
+    reviewers = []
+    lifecycle = SimpleNamespace(permissions=SimpleNamespace(plan=plan), kinds=None, review=None)
+    limit_work(None, SimpleNamespace(review_with=reviewers.append), lifecycle, tip, shown)
+    assert (len(reviewers), bool(lifecycle.review)) == (count, bool(count))
