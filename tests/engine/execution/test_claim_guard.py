@@ -399,6 +399,7 @@ def test_a_plan_assumes_that_a_new_unit_with_an_empty_state_runs_first(commits, 
         "another unit declares the new claim": ({"db": X, "copy": X}, script(), {}, CLAIMED),
         "another unit declares its own claim": ({"db": X, "copy": X}, X, {}, None),
         "a dropped claim": ({"db": Y}, X, {}, Code.TEARDOWN_INCOMPLETE),
+        "a claim that its neighbour takes over": ({"db": Y, "web": X}, X, {}, None),
         "a claim that another unit takes over": ({"db": Y, "prod/web": X}, X, {}, None),
     },
 )
@@ -458,3 +459,41 @@ def test_a_preview_lets_go_only_of_resources_that_are_not_its_own(commits, own, 
     run = Dev(commits, {"db": TOFU_A}, having(recorded, own), in_preview=True, **others)
     run.tear_down("db")
     assert run.guard.is_owned_elsewhere("db") is expected
+
+
+def test_a_refused_teardown_does_not_protect_its_resource(commits):
+    unused = never_applied(applied("copy", X, deletion=OMISSION), attempts=Attempts())
+    run = Dev(commits, {}, OLD, unused)
+    assert code(run.tear_down("copy").error) is CLAIMED
+    assert run.tear_down("old").error is None
+
+
+def test_a_unit_without_an_incarnation_owns_nothing(commits):
+    document, known = having(applied("old", TOFU_A), {A: "one"})
+    assert Dev(commits, {"db": TOFU_A}, (with_identity(document, uid=None), known)).execute("db").error is None
+
+
+def test_a_unit_without_an_incarnation_in_another_environment_owns_nothing(commits):
+    document = with_identity(applied("prod/old", TOFU_A, source_commit=commits.of({"old": TOFU_A}))[0], uid=None)
+    assert Dev(commits, {"db": TOFU_A}, **prod((document, None))).execute("db").error is None
+
+
+def test_a_unit_whose_driver_is_missing_claims_nothing(commits):
+    document, known = applied("old", {}, deletion=OMISSION)
+    run = Dev(commits, {"db": TOFU_B}, (with_identity(document, kind="Uninstalled"), known))
+    run.guard.establish(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    assert (run.execute("db").error, run.asked) == (None, [])
+
+
+def test_an_environment_that_is_no_longer_declared_keeps_its_claims(commits):
+    run = Dev(commits, {"db": X}, OLD)
+    run.commit = commits.of({}, ["prod"])
+    commits.checkout(run.commit)
+    assert code(run.execute("db").error) is CLAIMED
+
+
+def test_a_preview_keeps_a_requested_state_that_no_other_environment_has_recorded(commits):
+    recorded = applied("db", TOFU_A, claims={A: ABSENT})
+    run = Dev(commits, {"db": TOFU_A}, never_applied(recorded), in_preview=True, prod=UNREACHABLE)
+    run.execute("db")
+    assert not run.guard.is_owned_elsewhere("db")
