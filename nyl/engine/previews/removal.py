@@ -60,7 +60,11 @@ def remove_preview(workspace: Workspace, request: TeardownRequest) -> Report:
         states = _open_states(workspace, name)
         check_name(states, name)
         state = states.preview(name)
-        section = _remove(states, request, state[1], expired_only=False) if state else _clean_up(states, request)
+        if state is None:
+            section = _clean_up(states, request)
+        else:
+            _, snapshot = state
+            section = _remove(states, request, snapshot, expired_only=False)
     except NylError as error:
         section = replace(EnvironmentReport.failed(name, error), preview=PreviewReport(name))
     return Report(ReportKind.TEARDOWN, (section,))
@@ -115,6 +119,7 @@ class _Removal(TeardownRun):
         assert record is not None
         if _is_expired(self._workspace, session.snapshot):
             return
+        # An `up` may have renewed the preview before this run took the lease.
         if self._expired_only:
             raise changed_error(self._name, "renewed")
         write_record(transaction, session, _OPERATION, replace(record, expires_at=self._workspace.clock.now()))
@@ -131,7 +136,8 @@ class _Removal(TeardownRun):
         if commit := self._recorded.source_commit:
             corrections = corrections_at(self._invocation, self._ledger, commit)
             assert self._lifecycle.preview is not None
-            self._corrected = self._lifecycle.preview.corrected = corrections.documents
+            self._corrected = corrections.documents
+            self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
         return self._lifecycle.facts
 
@@ -196,6 +202,7 @@ def _remove(
         workspace.preview_path = (snapshot.record.project or {}).get("path")
         section = _tear_down(workspace, request, environment, expired_only=expired_only)
         preview = replace(preview, expires_at=min(record.expires_at, workspace.clock.now()))
+        # The state is the only record of the resources that remain, so a failed teardown keeps it.
         if section.exit is Exit.OK:
             _check_empty(states.store(environment), section)
             _delete_refs(states, request, section.desired)
@@ -217,6 +224,7 @@ def _tear_down(
         section = run.report()
         if not run.refused or run.ended_early:
             return section
+        # The second run releases the refused units whose resources belong to another environment.
         second = _Removal(invocation, request, environment, run.refused, expired_only=True).report()
     kept = (_kept_warning(environment.name, unit) for unit, is_foreign in sorted(run.refused.items()) if is_foreign)
     return combined(section, replace(second, diagnostics=(*kept, *second.diagnostics)))
@@ -237,7 +245,10 @@ def _delete_refs(states: States, request: TeardownRequest, expected: str | None)
     store = states.store_at(name, StateLocation.of_preview(name))
     identity = commit_identity(workspace, request.author)
     transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease, imports=True)
-    if not delete_refs(store.access, transaction.request, request.wait_lease, expected) and store.access.look().state:
+    if delete_refs(store.access, transaction.request, request.wait_lease, expected):
+        return
+    # If the state is gone, another removal has already deleted it.
+    if store.access.look().state:
         raise changed_error(name, "updated")
 
 

@@ -171,6 +171,7 @@ class Search(Struct, frozen=True, dict=True):
         """Return the reasons why a state does not qualify."""
         commit = state.settled.source_commit
         source = self.path.from_environment
+        # A source that deploys an older commit again must not roll the target back.
         if not self.request.names_state and self.previous and self.goes_back(commit, None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
         failed = tuple(IgnoredAttestation(*each, "") for each in failures(state))  # `rejections` reports them
@@ -281,6 +282,7 @@ def decide(search: Search) -> Promotion | None:
     if is_same and not (request.allows_rejected and record and search.later_rejections(record)):
         return None
     sequence = 1 + max((other.sequence for other in search.records.values()), default=0)
+    # Another promotion may have landed since the caller reviewed this one.
     if request.expect_sequence not in (None, sequence):
         raise NylError(
             Code.PROMOTE_STALE,
@@ -290,6 +292,7 @@ def decide(search: Search) -> Promotion | None:
         )
     named = (state or search.newest) if request.names_state and not restored else None
     rollback = restored is not None or (named is not None and search.goes_back(named.settled.source_commit, named))
+    # An automatic promotion must neither roll the target back nor undo a rollback.
     if record and (rollback or record.pauses) and not (request.names_state and request.reason):
         raise _unconfirmed_rollback(search.path, record, rollback)
     if restored is not None:

@@ -143,6 +143,7 @@ class Stages:
                 deliveries.append((Version(commit), None))
             for version, delivery in deliveries:
                 yield from self._rollbacks(path, version)
+                # A cycle of paths would otherwise be followed forever.
                 if path.from_environment not in later:
                     yield from self._of_earlier_stage(path.from_environment, version.commit, delivery, (*later, name))
 
@@ -158,6 +159,7 @@ class Stages:
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
+            # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
             is_deleted = error.diagnostic.code is Code.STATE_MISSING
             return [] if is_deleted else [UnreadableStage(name, error.diagnostic.message.rstrip("."))]
         return [rejection for rejection in found if not (delivery and is_overridden(rejection, delivery))]

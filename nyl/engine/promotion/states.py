@@ -127,9 +127,11 @@ class SettledStates:
 
     def _read_state(self, revision: Revision) -> "SettledState | None":
         record = self._record(revision)
+        # An earlier release may have changed the source commit without clearing `settled`.
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
         previous = self._record(self.desired.parent(revision))
+        # A commit that only keeps `settled`, such as that of a hold, adds no state.
         if RUN_ID not in revision.trailers or (previous and previous.settled == record.settled):
             return None
         observed = self._observed_revision(revision)

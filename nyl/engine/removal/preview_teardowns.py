@@ -63,9 +63,11 @@ class PreviewTeardowns(Struct, dict=True):
             reasons = [self._reason_to_skip(version, document) for version in versions]
         except NylError:
             return False  # `read` reports the missing commit
-        if all(reasons):
-            self._warn(document, f"was released without a teardown, because {reasons[0]}")
-        return all(reasons)
+        # A release would leave behind the resources of any version that is the preview's own.
+        if not all(reasons):
+            return False
+        self._warn(document, f"was released without a teardown, because {reasons[0]}")
+        return True
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Load the files of all teardowns of these units, after `is_shared` has checked them."""
@@ -101,7 +103,10 @@ class PreviewTeardowns(Struct, dict=True):
         for teardown in teardowns:
             version = teardown.recorded.document
             outcome = self.executor.tear_down(teardown.recorded, version, receipt, order, allowed)
-            if (len(teardowns) == 1 and not leftovers) or not isinstance(outcome, Failed | Removed):
+            if len(teardowns) == 1 and not leftovers:
+                return outcome
+            # An uncertain or unfinished teardown must not be reported as a removal.
+            if not isinstance(outcome, Failed | Removed):
                 return outcome
             if isinstance(outcome, Removed):
                 continue
@@ -142,10 +147,15 @@ class PreviewTeardowns(Struct, dict=True):
     def _reason_to_skip(self, version: DesiredUnit, document: DesiredUnit) -> str | None:
         """Return why the teardown of one of a Command's versions may delete another environment's resources."""
         teardown = self._teardown_of(version, document)
-        owner = owner_of(teardown, self._declared_commands) if may_have_owner(teardown) else None
-        if owner is not None:
-            return f"{owner} has the same teardown"
-        return "it does not mention the preview's name" if may_be_foreign(teardown, document) else None
+        # Closing a pull request must not delete a resource of a declared environment.
+        if may_have_owner(teardown):
+            owner = owner_of(teardown, self._declared_commands)
+            if owner is not None:
+                return f"{owner} has the same teardown"
+        # A push often fails because it names a resource that already exists.
+        if may_be_foreign(teardown, document):
+            return "it does not mention the preview's name"
+        return None
 
     def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:
         unit = Deployed(replace(version, unit=document.unit), self._observed[document.unit.name])
@@ -191,12 +201,13 @@ class PreviewTeardowns(Struct, dict=True):
     @cached_property
     def _declared_commands(self) -> list[Deployed]:
         snapshots = (state[1] for state in self._declared_states.values() if not isinstance(state, NylError))
-        return [
-            Deployed(for_teardown(document, snapshot.observed.get(name)), snapshot.observed.get(name))
-            for snapshot in snapshots
-            for name, document in snapshot.desired.items()
-            if document.unit.kind == SCRIPT_KIND and may_exist(document, snapshot.observed.get(name))
-        ]
+        commands = []
+        for snapshot in snapshots:
+            for name, document in snapshot.desired.items():
+                observed = snapshot.observed.get(name)
+                if document.unit.kind == SCRIPT_KIND and may_exist(document, observed):
+                    commands.append(Deployed(for_teardown(document, observed), observed))
+        return commands
 
     def _warn(self, document: DesiredUnit, problem: str) -> None:
         unit = document.unit

@@ -38,7 +38,9 @@ class Deployed(Struct, frozen=True):
     @property
     def outputs(self) -> Data:
         """The outputs of its last success."""
-        return self.observed.receipt.outputs if self.observed and self.observed.receipt else {}
+        if self.observed is None or self.observed.receipt is None:
+            return {}
+        return self.observed.receipt.outputs
 
 
 class Teardown(Struct, frozen=True):
@@ -119,6 +121,7 @@ def replaced_teardown_warning(before: Deployed, unit: RenderedUnit) -> Diagnosti
 def may_have_owner(teardown: Teardown) -> bool:
     """Return whether `owner_of` is worth a fetch of the declared environments."""
     spec = teardown.unit.document.spec
+    # A name that only the teardown reads does not show that the command created separate resources.
     reads_name_alone = teardown.reads("NYL_ENVIRONMENT") and not teardown.selects_by("NYL_ENVIRONMENT", spec)
     return bool(teardown.unit.outputs) or reads_name_alone or lacks_own_name(teardown)
 
@@ -164,11 +167,13 @@ def lacks_own_name(teardown: Teardown) -> bool:
 
 def _deletes_resources_of(other: Deployed, teardown: Teardown) -> bool:
     own = teardown.unit.document
+    # Only an equal teardown is known to name the same resources.
     if teardown_inputs(own.resolved_spec) != teardown_inputs(other.document.resolved_spec):
         return False
     if have_claims(own.spec, other.document.spec) or selects_by_environment(own.spec, other.document.spec):
         return False
     outputs = teardown.unit.outputs
+    # Equal outputs identify the same resources, whatever else the teardown reads.
     if outputs and outputs == other.outputs:
         return True
     return not _can_tell_apart(teardown, other.document)
