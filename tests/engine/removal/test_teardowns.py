@@ -15,8 +15,7 @@ from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect, Result
 from nyl.engine.rules.lifecycle import mark_in_progress
 from nyl.engine.rules.permissions import Consent
-from nyl.engine.rules.teardown import Permissions, TeardownIntent, with_teardown_request
-from nyl.project.units import RenderedUnit
+from nyl.engine.rules.teardown import TeardownIntent, with_teardown_request
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import (
     Deletion,
@@ -53,20 +52,7 @@ from tests.engine.builders import (
     uncertain,
     unit,
 )
-
-ALLOWED = Permissions(allow_teardown=True)
-
-
-def removable(name: str, *needs: str, **spec: object) -> RenderedUnit:
-    named = {"dependsOn": list(needs)} if needs else {}
-    return unit(name, *needs, teardown=[f"./{name}.sh", "remove"], **named, **spec)  # type: ignore[arg-type]
-
-
-def left(*units: RenderedUnit, stay: tuple[RenderedUnit, ...] = ()) -> Estate:
-    """Units that ran and that source no longer declares."""
-    estate = Estate(*units, *stay)
-    estate.run()
-    return estate.declare(*stay)
+from tests.engine.removal.estates import ALLOWED, left, removable
 
 
 def chain() -> Estate:
