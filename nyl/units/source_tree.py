@@ -204,3 +204,11 @@ class SourceTree:
         resolved = self.resolve(path).path
         entry = None if resolved is None else self.entries.find(resolved)
         return entry.oid if entry is not None and entry.is_regular else None
+
+
+def submodule_of(tree: SourceTree, path: str) -> str | None:
+    """Return the submodule that is or contains a resolved path."""
+    for module in tree.entries.submodules:
+        if f"{path}/".startswith(f"{module}/"):
+            return module
+    return None

@@ -18,8 +18,8 @@ from nyl.engine.prepare.units import is_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit
-from nyl.units.commands.named_files import submodule_of
 from nyl.units.inputs import Exclusion, Inputs
+from nyl.units.source_tree import submodule_of
 from nyl.units.sources import source_field
 from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES, TerragruntConfig

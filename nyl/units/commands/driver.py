@@ -17,7 +17,7 @@ from nyl.core.text import enumerated
 from nyl.core.tool_result import ToolResult
 from nyl.project.resources import UNITS
 from nyl.units.claims import ClaimSource
-from nyl.units.commands.named_files import command_paths, submodule_of, tracked_file
+from nyl.units.commands.named_files import command_paths, tracked_file
 from nyl.units.commands.steps import (
     ARGV,
     arguments,
@@ -56,6 +56,7 @@ from nyl.units.outcomes import (
     Verified,
     VerifyOutcome,
 )
+from nyl.units.source_tree import submodule_of
 from nyl.units.validation import OutputsInvalid, read_attestations, read_outputs
 from nyl.units.withheld import Preflight, Start, withheld_from_script
 

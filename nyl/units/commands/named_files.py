@@ -18,7 +18,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.units.commands.steps import SHELLS, arguments, teardown_step
-from nyl.units.source_tree import SourceTree
+from nyl.units.source_tree import SourceTree, submodule_of
 
 _IMPLIED_FILES = {
     "make": ("GNUmakefile", "makefile", "Makefile"),
@@ -195,14 +195,6 @@ def tracked_file(tree: SourceTree, path: str) -> str | None:
     """Return the tracked file that a path resolves to, or the submodule that contains it."""
     resolved = tree.resolve(path).path
     return resolved if resolved is None or resolved in tree.entries else submodule_of(tree, resolved)
-
-
-def submodule_of(tree: SourceTree, path: str) -> str | None:
-    """Return the submodule that is or contains a resolved path."""
-    for module in tree.entries.submodules:
-        if f"{path}/".startswith(f"{module}/"):
-            return module
-    return None
 
 
 @lru_cache(maxsize=1024)
