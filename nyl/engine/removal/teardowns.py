@@ -1,4 +1,17 @@
-"""A run's lifecycle work: apply the ownership set, then tear down, retain or release units, consumers first."""
+"""A run's lifecycle work: apply the ownership set, then tear down, retain or release units, consumers first.
+
+For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` marks them as deleting. With
+--allow-teardown, `Teardowns.ready` offers `app` to the scheduler, and `Teardowns.advance` offers `db` once `app` is
+gone.
+
+A teardown can wait in four places, in this order:
+
+1. `rules.teardown.decide_teardown` checks the unit itself: its hold, its last result, --allow-teardown, its approval,
+   and the leaving consumers that must go first.
+2. `Teardowns._decide` checks whether Terragrunt excludes the unit in the current commit.
+3. `Teardowns._may_start` checks that its recorded files are available and its claims are granted.
+4. `Teardowns._check_dependents` checks that no remaining unit uses it, in this environment or another.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from functools import cache
@@ -272,6 +285,7 @@ class Teardowns(Struct):
         subject = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current[name]
         )
+        # A teardown that may only plan stays pending, or the next run would continue it without --allow-teardown.
         if not (decided.limit and decided.limit.covers_nothing):
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
@@ -322,6 +336,7 @@ class Teardowns(Struct):
             decision = TeardownDecision(TeardownStatus.BROKEN, decision.diagnostic.message)
         previous = self.record.decisions.get(name)
         refused = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
+        # `decide_teardown` does not know the remaining dependents, so its answer must not replace their refusal.
         if not (refused and decision.status in READY_OR_UNAPPROVED):
             self.record.decisions[name] = decision
         self.record.documents[name] = document
@@ -493,7 +508,7 @@ class Teardowns(Struct):
         document = self.record.documents[name]
         kinds = self.work.kinds
         if is_in_progress(document):
-            return True
+            return True  # Dependents only prevent the start of a teardown.
         remaining = map(self.ledger.desired_of, sorted(self._graph.consumers[name] - self._graph.leaving))
         consumers = [each for each in remaining if each and each.unit.uid and not keeps_only_receipt(each, kinds)]
         if may_be_recreated(document, self.work.owned):

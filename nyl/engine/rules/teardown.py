@@ -202,6 +202,7 @@ def decide_teardown(
     if facts.protects:
         reason = f"it stays in the state because it uses {', '.join(facts.protects)}; --allow-dependents releases it"
         return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
+    # Retaining or releasing destroys nothing, so it needs no --allow-teardown.
     if facts.effect is not LeavingEffect.TEARDOWN:
         if facts.review.stop is not None:
             return _unapproved(facts.review.stop)
@@ -220,6 +221,7 @@ def decide_teardown(
     )
     if stop := facts.review.stop:
         return replace(_unapproved(stop), grant=grant if stop.lifted_by else None)
+    # A mistyped selector removes units too, so a change to the source alone never starts a teardown.
     if grant.teardown and not allow_teardown:
         decision = _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, missing.text if missing else "")
     elif document.readiness and not (allow_incomplete or is_in_progress(document)):
