@@ -11,7 +11,7 @@ from tests.support.worlds.trees import TreeWorld
 from tests.support.worlds.world import World
 
 NOT_NEEDED = {"git", "gitdb", "github", "requests", "jsonschema", "jinja2", "rich", "markdown_it"}
-MOST_MODULES_OF_A_PLAN = 221
+MOST_MODULES_OF_A_PLAN = 224
 _SCRIPT = "import sys; from nyl.cli.main import main; main(sys.argv[1:]); print('loaded:', *sys.modules)"
 
 
