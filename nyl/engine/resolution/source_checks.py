@@ -3,8 +3,8 @@
 CI jobs can run out of order. If the job of commit 2 has finished, the job of commit 1 stops in `check_source` with
 NYL-SOURCE-SUPERSEDED. `_Comparison` gathers the facts, and `find_rollback` in `engine/rules/ancestry.py` decides.
 
-If commit 2 is not deployed yet, `newer_tip` finds it. `engine/run/reviews.py` then stops the job of commit 1 only if
-commit 2 undoes its work.
+If commit 2 is not deployed yet, `newer_tip` finds it. `engine/run/newer_tip.py` then stops the job of commit 1 only
+if commit 2 undoes its work.
 
 `spec.source` is checked separately. It is read from the working tree, so the history of the commit that it selects does
 not show that a newer commit has replaced the field.
