@@ -53,7 +53,7 @@ def test_each_printed_command_lets_a_removal_that_needs_confirmation_continue(wo
     world.reconcile()
     argocd.refresh(world.catalog, web)
     argocd.until(lambda: all("deletionTimestamp" in argocd.application(name)["metadata"] for name in (db, old)), db)
-    argocd.until(lambda: "confirm" in argocd.application(web)["status"]["operationState"]["message"], web)
+    argocd.until(lambda: "confirm" in argocd.sync_message(web), web)
     assert argocd.get("deployments", old, "web")
     world.shell("\n".join([confirm_deletion, confirm_pruning]))
     argocd.until(lambda: not (argocd.application(old) or argocd.uids(old, extra)), old, web)

@@ -62,6 +62,10 @@ class ArgoCD:
             self.refresh(name)
             self.until(lambda name=name: _state(self.application(name)) == ("Synced", health), name)
 
+    def sync_message(self, name: str) -> str:
+        """Return the message of an Application's latest sync. A sync that has just started has none."""
+        return self.application(name).get("status", {}).get("operationState", {}).get("message", "")
+
     def until(self, condition: Callable[[], _T], *shown: str) -> _T:
         """Return the first true value of `condition`. A timeout shows the Applications `shown`."""
         deadline = time.monotonic() + _PATIENCE_SECONDS
