@@ -4,35 +4,46 @@
 """
 
 import json
+import time
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from nyl.cli.action.inputs import ActionInputs
+from nyl.cli.action.publishing import _comment
 from nyl.cli.pre_push import _show_plan
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.tool_result import ToolResult
+from nyl.engine.commands.driver_plans import DriverPlans, Plannable, SpooledPlan, _plan_changes, collect_driver_plans
 from nyl.engine.commands.forecasts import _explain_own_inputs
 from nyl.engine.commands.pre_push import CheckedProject
+from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.model.results import Action, AttestationReport, Explanation, UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.removal.dependents import ledger_needs
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable
 from nyl.engine.resolution.resolver import _require_attestations
+from nyl.engine.rules.approvals import MANUAL_APPROVAL, ApprovalSubject, approval_stop, approve_option, missing_approval
 from nyl.engine.rules.attestations import attestation_reports
 from nyl.engine.rules.conditions import _held_warning
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.rules.permissions import Ceiling, Consent, Permission, check_change
 from nyl.engine.run import run
 from nyl.engine.run.transaction import DraftTransition, StateChange
+from nyl.git.local_refs import list_refs
+from nyl.git.repository import Repository
 from nyl.git.worktree.checkouts import Watch, _start_watch
 from nyl.git.worktree.scans import Scan, Stamp
-from nyl.project.units import UnitAddress
+from nyl.project.units import ApprovalPolicy, UnitAddress
 from nyl.report.markdown.alarms import alarms_block
 from nyl.report.markdown.budget import Block
 from nyl.report.markdown.comment import _picture_blocks
@@ -40,9 +51,12 @@ from nyl.report.markdown.outcomes import Outcome
 from nyl.state.model.attestations import Attestation, declared_names
 from nyl.state.model.documents import Data, EnvironmentRecord, InputRecord, StateRecord, UnitIdentity
 from nyl.state.model.snapshot import Consumption
-from nyl.units.driver import ResolvedUnit
+from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.images.builders import _builder_failure
-from nyl.units.outcomes import Failed, Uncertain
+from nyl.units.outcomes import Failed, Planned, PlanOutcome, ResourceChange, Uncertain
+from nyl.units.publication.kubectl import Kubectl
+from nyl.units.publication.removal import await_removal
+from nyl.units.publication.waiting import ClusterObservation
 from nyl.units.terraform.analysis.evaluation import Scope
 from nyl.units.terraform.analysis.scan import _module_warnings, _moving_modules
 
@@ -163,3 +177,76 @@ def explain_own_inputs(
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, ledger.desired_of(unit.name), receipt, promoted)
     row = UnitReport(unit=unit.name, kind=unit.rendered.kind, verdict=Action.BLOCKED, changed=changed)
     return _explain_own_inputs(row, ledger, has_fingerprint=has_fingerprint)
+
+
+def keep_looking(
+    context: ExecutionContext, cluster: str | None, applications: Sequence[str], seconds: float
+) -> ClusterObservation:
+    """Wait until the Applications are deleted, `seconds` have passed, or a query fails."""
+    return await_removal(Kubectl(context, cluster), applications, None, time.monotonic() + seconds)[1]
+
+
+def look(context: ExecutionContext, cluster: str | None, applications: Sequence[str]) -> ClusterObservation:
+    """Find which Applications still exist."""
+    return keep_looking(context, cluster, applications, 0)
+
+
+def comment(inputs: ActionInputs, markdown: str, around: Surroundings, *, create: bool = True) -> None:
+    """Post the report if the inputs and event call for it. Log errors without failing the step.
+
+    Without `create`, only an existing comment is updated.
+    """
+    _comment(inputs, lambda number: markdown, lambda text, previous: text, around, create)
+
+
+def refs_named(repository: Repository, names: Sequence[str]) -> dict[str, str]:
+    """Return the existing refs among the given full names."""
+    return {ref: oid for ref, oid in list_refs(repository, *names).items() if ref in names}
+
+
+def run_driver_plans(
+    invocation: Invocation, recorded: RecordedUnits, wanted: Mapping[str, Plannable | Failed]
+) -> DriverPlans:
+    """Run `collect_driver_plans` outside a job."""
+    return invocation.interleave({recorded.environment: collect_driver_plans(invocation, recorded, wanted)})[0]
+
+
+def plan_in_slots(executor: UnitExecutor, changes: Mapping[str, Plannable]) -> dict[str, PlanOutcome | SpooledPlan]:
+    """Run plans in parallel with an open executor, outside a job. Raises NYL-RUN-CANCELLED."""
+    return executor.invocation.interleave({executor.environment: _plan_changes(executor, changes)})[0]
+
+
+def reapply_options(unit: str, *, unsafe: bool, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
+    """Format the `nyl reconcile` options that rerun a current unit, including --approve if it is `unsafe`."""
+    approval = f" {approve_option(unit, policy, digest)}" if unsafe else ""
+    return f"--unit {unit} --reapply --reason <text>{approval}"
+
+
+def missing_approval_reason(subject: ApprovalSubject, approval: Consent | None, need: str) -> str:
+    """Return the text of `missing_approval`, or ""."""
+    stop = missing_approval(subject, approval, approval_stop(Cause.APPROVAL, need) if need else None)
+    return stop.text if stop else ""
+
+
+def manual_approval_reason(policy: ApprovalPolicy | None) -> str:
+    """Return why the policy requires approval, or "" if there is no policy."""
+    return MANUAL_APPROVAL.text if policy is not None else ""
+
+
+def limit_violation(limit: Permission, planned: Planned) -> str:
+    """Return the text of `check_change`, or ""."""
+    stop = check_change(planned, limit)
+    return stop.text if stop else ""
+
+
+def change_limit(
+    digest: str | None = None,
+    resources: tuple[ResourceChange, ...] | None = None,
+    creates_only: bool = False,
+    non_destructive: bool = False,
+    approved: str | None = None,
+    ignores_updates: bool = False,
+) -> Permission:
+    """Build a permission from the fields of the former `ChangeLimit`."""
+    consents = (Consent("", approved),) if approved else ()
+    return Permission(Ceiling(digest, resources, creates_only, ignores_updates), consents, non_destructive)

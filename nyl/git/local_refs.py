@@ -4,7 +4,7 @@ Callers need to know the checked-out branches because updating one would make it
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 from nyl.git.repository import ORIGIN, USUAL_BRANCHES, Repository, remote_name
@@ -43,11 +43,6 @@ def parse_refs(listing: bytes) -> dict[str, str]:
     """Parse output in REF_FORMAT, which is also the format of `git ls-remote`."""
     lines = (os.fsdecode(line).partition("\t") for line in listing.splitlines())
     return {ref: oid for oid, _, ref in lines}
-
-
-def refs_named(repository: Repository, names: Sequence[str]) -> dict[str, str]:
-    """Return the existing refs among the given full names."""
-    return {ref: oid for ref, oid in list_refs(repository, *names).items() if ref in names}
 
 
 def checked_out(repository: Repository) -> dict[str, Path]:

@@ -7,7 +7,7 @@ from typing import Protocol, Self, TextIO
 
 from msgspec import Struct
 
-from nyl._moved import renamed
+from nyl._moved import offer_released_names, renamed
 from nyl.core.clock import Clock
 from nyl.core.text import without_colours
 from nyl.engine.model.events import Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
@@ -218,5 +218,4 @@ def _joined(text: str, reason: str) -> str:
     return one_line(f"{text}: {reason}" if reason else text)
 
 
-# Names from earlier releases.
-AsTold = InOrder
+offer_released_names(__name__)

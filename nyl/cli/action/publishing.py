@@ -157,14 +157,6 @@ def step_exit(inputs: ActionInputs, exit: Exit) -> Exit:
     return Exit.OK if exit is Exit.WAITING and not fails else exit
 
 
-def comment(inputs: ActionInputs, markdown: str, around: Surroundings, *, create: bool = True) -> None:
-    """Post the report if the inputs and event call for it. Log errors without failing the step.
-
-    Without `create`, only an existing comment is updated. Earlier releases offered this function.
-    """
-    _comment(inputs, lambda number: markdown, lambda text, previous: text, around, create)
-
-
 def _comment(inputs: ActionInputs, compose: _Compose, complete: _Complete, around: Surroundings, create: bool) -> None:
     context = None
     try:

@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 
+from nyl._moved import offer_released_names
 from nyl.cli.action import stage_rules as rules
 from nyl.cli.action.inputs import ActionInputs, Operation
 from nyl.cli.action.session import open_workspace
-from nyl.cli.action.stage_rules import order_stages  # noqa: F401 -- earlier releases offered it here
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.cli.streams import write_out
 from nyl.core.clock import format_duration
@@ -223,3 +223,6 @@ def _branch_moved(process: Surroundings) -> bool:
         if context := ActionsContext.from_environ(process.environ):
             return own_remote(open_workspace(process)).list(context.ref).get(context.ref, context.sha) != context.sha
     return False
+
+
+offer_released_names(__name__)

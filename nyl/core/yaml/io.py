@@ -5,6 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.diagnostics import Location
 from nyl.core.yaml.scalars import NODE_LIMIT as NODE_LIMIT
 from nyl.core.yaml.scalars import STORED_DEPTH_LIMIT
@@ -80,5 +81,4 @@ def dump(value: Any) -> str:
     return write(value)
 
 
-# Names from earlier releases.
-Document = YamlDocument
+offer_released_names(__name__)

@@ -250,18 +250,6 @@ def collect_driver_plans(
     )
 
 
-def run_driver_plans(
-    invocation: Invocation, recorded: RecordedUnits, wanted: Mapping[str, Plannable | Failed]
-) -> DriverPlans:
-    """Run `collect_driver_plans` outside a job."""
-    return invocation.interleave({recorded.environment: collect_driver_plans(invocation, recorded, wanted)})[0]
-
-
-def plan_in_slots(executor: "UnitExecutor", changes: Mapping[str, Plannable]) -> dict[str, PlanOutcome | SpooledPlan]:
-    """Run plans in parallel with an open executor, outside a job. Raises NYL-RUN-CANCELLED."""
-    return executor.invocation.interleave({executor.environment: _plan_changes(executor, changes)})[0]
-
-
 def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | SpooledPlan:
     """Run one unit's plan in a slot."""
     workspace = executor.invocation.workspace

@@ -228,15 +228,3 @@ def _two_digests(environment: str, unit: str) -> NylError:
         environment=environment,
         unit=unit,
     )
-
-
-# Names from earlier releases.
-def missing_approval_reason(subject: ApprovalSubject, approval: Consent | None, need: str) -> str:
-    """Return the text of `missing_approval`, or ""."""
-    stop = missing_approval(subject, approval, approval_stop(Cause.APPROVAL, need) if need else None)
-    return stop.text if stop else ""
-
-
-def manual_approval_reason(policy: ApprovalPolicy | None) -> str:
-    """Return why the policy requires approval, or "" if there is no policy."""
-    return MANUAL_APPROVAL.text if policy is not None else ""

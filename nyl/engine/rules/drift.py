@@ -2,14 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 
+from nyl._moved import offer_released_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, parts_of
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import DRIFT, Cause, Grant, Stop
-from nyl.engine.rules.approvals import approve_option
 from nyl.engine.rules.next_steps import execution_step
-from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -63,12 +62,6 @@ def outdated_observations(
     return outdated
 
 
-def reapply_options(unit: str, *, unsafe: bool, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
-    """Format the `nyl reconcile` options that rerun a current unit, including --approve if it is `unsafe`."""
-    approval = f" {approve_option(unit, policy, digest)}" if unsafe else ""
-    return f"--unit {unit} --reapply --reason <text>{approval}"
-
-
 def drift_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[Diagnostic, ...]:
     """Return an NYL-UNIT-DRIFTED warning for each unit that remains drifted."""
     return tuple(
@@ -93,3 +86,6 @@ def _message(unit: UnitReport) -> str:
 def _fix(environment: str, unit: UnitReport) -> str:
     stop = unit.stop or Stop(Cause.DRIFTED, lifted_by=Grant())  # without a stop, the next reconcile repairs it
     return Sentence("to repair the drift, ", execution_step(environment, unit.unit, stop))
+
+
+offer_released_names(__name__)

@@ -20,11 +20,10 @@ from nyl.engine.rules.permissions import (
     Ceiling,
     Consent,
     Permission,
-    check_change,
     guarded,
 )
 from nyl.state.model.documents import DesiredUnit
-from nyl.units.outcomes import Planned, ResourceChange, ResourceValues
+from nyl.units.outcomes import ResourceChange, ResourceValues
 
 Sha256Digest = Annotated[str, msgspec.Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
 
@@ -215,29 +214,11 @@ def _planned_ceiling(entry: ReviewedUnit) -> Ceiling | None:
     return Ceiling(entry.change_digest, entry.resources, values=entry.resource_values, key=entry.execution_key or "")
 
 
-# Names from earlier releases.
 AllowedChange = Permission | str | None
 
 
 def as_permission(allowed: AllowedChange) -> Permission:
     """Accept an approved digest, or None for any change, in place of a permission."""
-    return allowed if isinstance(allowed, Permission) else change_limit(approved=allowed)
-
-
-def change_limit(
-    digest: str | None = None,
-    resources: tuple[ResourceChange, ...] | None = None,
-    creates_only: bool = False,
-    non_destructive: bool = False,
-    approved: str | None = None,
-    ignores_updates: bool = False,
-) -> Permission:
-    """Build a permission from the fields of the former `ChangeLimit`."""
-    consents = (Consent("", approved),) if approved else ()
-    return Permission(Ceiling(digest, resources, creates_only, ignores_updates), consents, non_destructive)
-
-
-def limit_violation(limit: Permission, planned: Planned) -> str:
-    """Return the text of `check_change`, or ""."""
-    stop = check_change(planned, limit)
-    return stop.text if stop else ""
+    if isinstance(allowed, Permission):
+        return allowed
+    return Permission(consents=(Consent("", allowed),)) if allowed else Permission()

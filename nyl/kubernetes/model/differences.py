@@ -5,6 +5,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
+
 _CONTEXT = 3
 _DEV_NULL = "/dev/null"
 _NO_NEWLINE = "\n\\ No newline at end of file\n"
@@ -98,5 +100,4 @@ def _common_prefix_length(first: Sequence[str], second: Sequence[str]) -> int:
     return count
 
 
-# Names from earlier releases.
-ChangeKind = FileChangeKind
+offer_released_names(__name__)

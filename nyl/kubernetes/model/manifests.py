@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.yaml.writer import write
@@ -211,5 +212,5 @@ def _table() -> dict[KindName, KindScope]:
 BUILT_IN_SCOPES: Mapping[KindName, KindScope] = _table()
 """Scopes of the built-in kinds and those of common controllers."""
 
-# Names from earlier releases.
-Scope = KindScope
+
+offer_released_names(__name__)

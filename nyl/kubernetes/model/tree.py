@@ -11,6 +11,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError
 from nyl.kubernetes.model.manifests import ObjectIdentity
@@ -279,5 +280,4 @@ def _describe(facts: FileFacts) -> str:
     return f"{name} ({facts.origin})" if facts.origin else name
 
 
-# Names from earlier releases.
-StateFile = CarriedFile
+offer_released_names(__name__)

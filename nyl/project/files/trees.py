@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.canonical import digest_bytes
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
@@ -325,5 +326,4 @@ def _digest(lines: Iterator[str]) -> str:
     return hashlib.sha256("\0".join(lines).encode(errors="surrogateescape")).hexdigest()
 
 
-# Names from earlier releases.
-SourceTree = ProjectTree
+offer_released_names(__name__)

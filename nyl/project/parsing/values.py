@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.pointers import field_path
@@ -70,10 +71,6 @@ class ValidatedResource(Struct, frozen=True):
         location = Location(self.file, self.line_of(pointer))
         message = f"{location}: {self.phrase}: {message}"
         return NylError(code, message, fix, location=location, unit=self.unit, environment=self.environment)
-
-
-# Names from earlier releases.
-Subject = ValidatedResource
 
 
 def parse_text(text: str, file: str, line: int, text_fields: Collection[tuple[str, ...]] = ()) -> dict[str, Any]:
@@ -349,3 +346,6 @@ def _fix(problem: "SchemaProblem", subject: ValidatedResource) -> str:
     if problem.is_unknown_field and not parent and problem.fix.startswith("remove"):
         return "indent it under `spec:`, or remove it"
     return problem.fix
+
+
+offer_released_names(__name__)

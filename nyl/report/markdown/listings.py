@@ -4,6 +4,7 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import accumulate, groupby
 
+from nyl._moved import offer_released_names
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import Action, Explanation, Finding, ReportKind, Result, UnitReport, UnitState
@@ -230,5 +231,4 @@ def existing(blocks: Iterable[Block | None]) -> list[Block]:
     return [block for block in blocks if block is not None]
 
 
-# Names from earlier releases.
-told = reported_reason
+offer_released_names(__name__)

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import Struct, field
 
+from nyl._moved import offer_released_names
 from nyl.core.clock import Instant
 from nyl.project.resources import StateLocation
 from nyl.state.model.attestations import Attestations
@@ -154,5 +155,4 @@ def _location_key(place: Data) -> tuple[Any, ...]:
     return place.get("desiredRef"), place.get("observedRef"), place.get("path", "")
 
 
-# Names from earlier releases.
-Run = RunRecord
+offer_released_names(__name__)

@@ -1,11 +1,9 @@
 """Watch the cluster until Argo CD has deleted a tree's Applications."""
 
-import time
 from collections.abc import Collection, Sequence
 
 from nyl.kubernetes.publication.applications import TreeApplication
 from nyl.units.context import show_progress
-from nyl.units.driver import ExecutionContext
 from nyl.units.publication.kubectl import Kubectl, QueryFailed, QueryTooWide, polls
 from nyl.units.publication.live import deletion_obstacles
 from nyl.units.publication.waiting import ClusterObservation, describe_applications
@@ -81,18 +79,3 @@ def _without_catalog(
             f"grant `get` on `applications.argoproj.io` in the namespace {catalog.namespace}",
         )
     return awaited, status
-
-
-# Functions from earlier releases.
-
-
-def keep_looking(
-    context: ExecutionContext, cluster: str | None, applications: Sequence[str], seconds: float
-) -> ClusterObservation:
-    """Wait until the Applications are deleted, `seconds` have passed, or a query fails."""
-    return await_removal(Kubectl(context, cluster), applications, None, time.monotonic() + seconds)[1]
-
-
-def look(context: ExecutionContext, cluster: str | None, applications: Sequence[str]) -> ClusterObservation:
-    """Find which Applications still exist."""
-    return keep_looking(context, cluster, applications, 0)

@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.clock import Instant, format_duration, parse_duration
 from nyl.core.text import counted, enumerated
 from nyl.units.driver import TeardownOrder
@@ -183,5 +184,4 @@ def describe_applications(applications: tuple[str, ...]) -> str:
     return f"{counted(len(applications), 'Application')} ({enumerated(applications, _MAX_LISTED)})"
 
 
-# Names from earlier releases.
-Sighting = ClusterObservation
+offer_released_names(__name__)

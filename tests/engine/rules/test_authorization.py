@@ -2,13 +2,12 @@
 
 import pytest
 
+from nyl._released import manual_approval_reason, missing_approval_reason
 from nyl.core.structs import replace
 from nyl.engine.rules.approvals import (
     ApprovalSubject,
     approval_covers,
     approve_option,
-    manual_approval_reason,
-    missing_approval_reason,
 )
 from nyl.engine.rules.permissions import Consent
 from nyl.project.units import ApprovalBinding, ApprovalPolicy

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from nyl._released import missing_approval_reason
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -11,7 +12,7 @@ from nyl.engine.commands.recover import accept, retry
 from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.removal.leaving import teardown_checkpoint
-from nyl.engine.rules.approvals import ApprovalSubject, approval_covers, missing_approval_reason
+from nyl.engine.rules.approvals import ApprovalSubject, approval_covers
 from nyl.engine.rules.decision import Candidate, Decision, DecisionStatus, RunRules, permit, permit_unevaluated
 from nyl.engine.rules.holds import (
     describe_repair,

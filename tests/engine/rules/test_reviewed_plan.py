@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from nyl._released import change_limit, limit_violation
 from nyl.core.canonical import digest, keyed_digest
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
@@ -16,10 +17,8 @@ from nyl.engine.rules.reviewed_plan import (
     ShownUnit,
     _Preview,
     as_permission,
-    change_limit,
     incarnation_digest,
     limit_teardown_to_shown,
-    limit_violation,
     review_deletion,
     review_execution,
 )
@@ -53,7 +52,7 @@ WHEN_DESTRUCTIVE, BEHIND = Permission(destruction_needs_approval=True), below(ne
 
 
 def _covered(limit):
-    return {name for name in _ACTIONS if not limit_violation(limit, Planned("", "new", None, _changes(name)))}
+    return {name for name in _ACTIONS if not check_change(Planned("", "new", None, _changes(name)), limit)}
 
 
 @pytest.mark.parametrize(
@@ -94,7 +93,7 @@ def test_a_changed_assumption_covers_only_creations_and_updates(previewed, provi
 )
 def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, targets, fresh, values, covered):
     limit = below("old", _changes(reviewed), values={"web": targets})
-    assert (not limit_violation(limit, Planned("", "new", None, _changes(fresh), values={"web": values}))) is covered
+    assert (not check_change(Planned("", "new", None, _changes(fresh), values={"web": values}), limit)) is covered
 
 
 @table(
@@ -221,7 +220,7 @@ def test_a_plan_without_resource_actions_is_limited_too(limit, planned, stops):
     },
 )
 def test_values_are_compared_only_if_both_plans_know_them(limit, values, stops):
-    assert bool(limit_violation(limit, Planned("", "new", None, limit.ceiling.resources, values=values))) is stops
+    assert bool(check_change(Planned("", "new", None, limit.ceiling.resources, values=values), limit)) is stops
 
 
 PLANNED = ReviewedUnit("Any", Action.EXECUTE, "key", "change", "spec", own_inputs_digest="own")

@@ -2,7 +2,8 @@ from pathlib import Path
 
 import pytest
 
-from nyl.git.local_refs import checked_out, refs_below, refs_named
+from nyl._released import refs_named
+from nyl.git.local_refs import checked_out, refs_below
 from nyl.git.remote.local import EmbeddedRemote, LocalCopy, Offline
 from nyl.git.remote.mirrors import mirror, persistent_mirror
 from nyl.git.remote.remotes import Remote

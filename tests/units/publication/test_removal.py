@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from nyl._released import keep_looking, look
 from nyl.units.outcomes import Removed, Waiting
-from nyl.units.publication.removal import keep_looking, look
 from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.argocd import Applications
 from tests.support.kubernetes.project import CLUSTER, TARGET

@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
 from nyl.project.units import REFERENCE_KEYS
@@ -350,6 +351,4 @@ def _expressions(blocks: Iterable[HclBlock]) -> Iterator[Expression]:
         yield from _expressions(block.blocks)
 
 
-# Names from earlier releases.
-Declaration = BlockSettings
-Unknown = UnknownValue
+offer_released_names(__name__)

@@ -5,6 +5,7 @@ from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.diagnostics import Location
 
 Expression: TypeAlias = Sequence[Any]
@@ -44,5 +45,4 @@ TEMPLATE = "content"
 """The only attribute of a parsed template file."""
 
 
-# Names from earlier releases.
-Block = HclBlock
+offer_released_names(__name__)
