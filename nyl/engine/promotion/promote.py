@@ -129,8 +129,10 @@ def _committed_path(workspace: Workspace, name: str) -> PromotionPath:
         fix = f"commit and push {uncommitted.location.file}" if uncommitted else suggest(name, known, "PromotionPath")
         raise NylError(Code.PROMOTION_INVALID, f"PromotionPath {name} was not found at HEAD.", fix)
     path = project.promotion_paths[name]
+    # An unknown target is reported among the errors of the source's paths.
+    environment = path.to_environment if path.to_environment in project.declared else path.from_environment
     # Selectors are checked against the promoted state, whose units may differ from those at HEAD.
-    if errors := list(path_errors(project, {path.to_environment}, lambda _: None)):
+    if errors := list(path_errors(project, {environment}, lambda _: None)):
         raise NylErrors(errors)
     workspace.worktree = project
     return path

@@ -11,7 +11,7 @@ from tests.engine.projects import reconciled, refusal, workspace
 from tests.engine.rules.tables import table
 from tests.support.worlds import pipeline
 from tests.support.worlds.copies import copied
-from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.pipeline import IMAGE, PATH, declare_path
 from tests.support.worlds.world import World
 
@@ -79,6 +79,13 @@ def test_the_path_must_be_committed_and_valid(world):
     world.commit(push=False)
     assert f"did you mean {PATH}?" in fix("dev-to-stagin")
     assert fix(PATH) == "choose from: staging"
+
+
+def test_an_unknown_target_stops_only_its_own_path(pending):
+    spec = {"from": {"environment": "dev"}, "to": {"environment": "stagin"}}
+    pending.write("typo.yaml", resource("gitops.nyl/v1", "PromotionPath", "typo", spec)).commit()
+    assert "unknown Environment stagin" in refusal(lambda: promoted(pending, "typo"), Code.PROMOTION_INVALID)
+    assert promoted(pending, dry_run=True) == "would-promote"
 
 
 def test_a_revision_must_exist_unless_it_is_a_commit_id(pending):
