@@ -1,7 +1,6 @@
 """Decide whether a version is rejected, undone or older than another.
 
-A version is a source commit with its promoted values. A failed attestation or a rollback rejects it. See
-"Rejected commits" in the promotion reference.
+A version is a source commit with its promoted values. A failed attestation or a rollback rejects it.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
@@ -128,19 +127,23 @@ def records_of(
 
 
 def rejecting_rollback(version: Version, records: Sequence[PromotionRecord]) -> PromotionRecord | None:
-    """Return the rollback that left a version, unless it was promoted again. `records` are a path's, newest first."""
+    """Return the rollback that left a version, unless it was promoted again. `records` are a path's, newest first.
+
+    A rollback to another commit rejects the commit that it leaves, with any values. A rollback within one commit
+    rejects only the values that it leaves, so promoting that commit with other values does not accept them again.
+    """
+    is_commit_accepted = False
     for record, before in pairwise(records):
         promoted = Version.of(record)
         left = Version.of(before)
-        if record.rollback and left.commit == version.commit == promoted.commit:
-            # A rollback within one commit rejects only the values that it leaves.
-            if version.values == left.values != promoted.values:
-                return record
-            if version.values == promoted.values:
-                return None
-        elif promoted.commit == version.commit:
+        if promoted == version:
             return None
-        elif record.rollback and left.commit == version.commit:
+        if record.rollback and left.commit == promoted.commit:
+            if left == version:
+                return record
+        elif promoted.commit == version.commit:
+            is_commit_accepted = True
+        elif record.rollback and left.commit == version.commit and not is_commit_accepted:
             return record
     return None
 

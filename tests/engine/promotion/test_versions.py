@@ -119,6 +119,9 @@ def test_an_override_covers_only_the_rejection_that_it_names(rejection, expected
         ("a2! a1 c1! a2", "a1"),
         ("c1! c2 c3! c1", "c2"),
         ("a1! a1! a2", "a2"),
+        ("a3 a1! a2 a1", "a2"),
+        ("a1! b1 a1! a2 a1", "a2 b1"),
+        ("a3 a2 a1! a2 a1", ""),
     ],
 )
 def test_a_rollback_rejects_the_version_that_it_leaves_until_it_is_promoted_again(log, rejected):
