@@ -5,6 +5,7 @@ does the same after a retryable failure, or an interrupted execution that is saf
 
 A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`, and
 `permit` runs it for --reapply, for drift or after `nyl exec`. `permit` also decides whether it needs an approval.
+`retests.py` runs it to repeat an outdated test. `engine/resolution/resolver.py` calls these rules in that order.
 
 Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
 
@@ -87,7 +88,9 @@ class Decision(Struct, frozen=True):
     unsafe: bool = False
     """Whether a rerun requires approval. Set for current units and units that await inspection."""
     approval: Consent | None = None
+    """The approval that covers this execution, if any."""
     limit: Permission | None = None
+    """What the execution may change. The plan that its driver submits is checked against it."""
     stop: Stop | None = None
     """Why the unit does not run although it has work."""
 
@@ -143,7 +146,6 @@ class Candidate(Struct, frozen=True):
     policy: ApprovalPolicy | None = None
     replanned: str | None = None
     """The digest of the change planned in this run, if it differs from the approved one."""
-
     repair: Repair | None = None
     """The `nyl exec` repair since the last execution, if any."""
     review: ReviewDecision = ReviewDecision()
@@ -182,17 +184,20 @@ def decide(
         return _decide_condition(condition, policy, inspected)
     if receipt is None:
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
-    if receipt.execution_key == key and attempted:
+    if receipt.execution_key != key:
+        reason = outdated_reason(receipt, behavior_version)
+        return Decision(DecisionStatus.READY, reason, recovering=isinstance(inspected, Succeeded))
+    # After the revert of a half-applied change, the key matches again, but the resources may not.
+    if attempted:
         return Decision(DecisionStatus.READY, "an unfinished attempt may have changed it since its last success")
-    if receipt.execution_key == key:
-        return Decision(DecisionStatus.CURRENT)
-    recovering = isinstance(inspected, Succeeded)
-    return Decision(DecisionStatus.READY, outdated_reason(receipt, behavior_version), recovering)
+    return Decision(DecisionStatus.CURRENT)
 
 
 def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: bool) -> bool:
     """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
-    if attempted or observed is None or observed.condition is None or observed.receipt is None:
+    if attempted or observed is None:
+        return False
+    if observed.condition is None or observed.receipt is None:
         return False
     other_inputs_failed = observed.condition.unstarted and observed.condition.execution_key != key
     return other_inputs_failed and observed.receipt.execution_key == key
@@ -200,7 +205,9 @@ def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: b
 
 def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: ObservedUnit | None) -> Decision:
     """Make a current unit run again if a dependency with `rerun: true` has executed since its receipt."""
-    if decision.status is not DecisionStatus.CURRENT or inputs is None or observed is None:
+    if decision.status is not DecisionStatus.CURRENT:
+        return decision
+    if inputs is None or observed is None:
         return decision
     reason = rerun_reason(inputs, observed.receipt)
     return Decision(DecisionStatus.READY, reason) if reason else decision
@@ -210,13 +217,18 @@ def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) ->
     """Decide for a unit whose execution key is unknown because its fingerprint was not evaluated."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, None)
-    return Decision(DecisionStatus.READY, Clauses(NOT_EVALUATED if observed and observed.receipt else NO_RECEIPT))
+    if observed is None or observed.receipt is None:
+        return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
+    return Decision(DecisionStatus.READY, Clauses(NOT_EVALUATED))
 
 
 def decide_blocked(why: str, observed: ObservedUnit | None, cause: Cause = Cause.PRODUCER) -> Decision:
     """Decide for a unit whose producers are not ready. Uncertain takes precedence over blocked."""
     condition = observed.condition if observed else None
-    if condition is not None and condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
+    if condition is None:
+        return blocked(cause, why)
+    # "Blocked" would hide that an interrupted execution may have had effects.
+    if condition.state is ConditionState.UNCERTAIN and condition.work is Work.EXECUTION:
         return _uncertain(condition.reason)
     return blocked(cause, why)
 
@@ -235,23 +247,26 @@ def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision.
 
-    A current unit runs only for --reapply, drift, or after `nyl exec`. A unit that is unsafe to rerun needs approval
-    for --reapply, for drift repair and its retries, and in a --local run. `approval: manual` requires approval, which
-    `when: destructive` replaces with a limit. After `nyl exec`, the approval must include the change digest.
+    For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
+    `_permit_current` has the reasons for which a current unit runs, and `_need_of_approval` those for an approval.
     """
     decision = candidate.decision
     if candidate.current:
-        unsafe = not candidate.safe or candidate.policy is not None or candidate.repair is not None
+        is_unattended = candidate.safe and candidate.policy is None and candidate.repair is None
         permitted = _permit_current(candidate, rules)
-        return replace(permitted, unsafe=unsafe, restores=permitted.drifted or permitted.forced)
+        return replace(permitted, unsafe=not is_unattended, restores=permitted.drifted or permitted.forced)
     if decision.status is not DecisionStatus.READY:
         return decision
+    # An inspection changes nothing, so only the execution that may follow it needs the approval.
     if decision.inspecting:
-        return replace(decision, unsafe=bool(candidate.policy or _need_of_approval(candidate, rules, decision)))
-    if candidate.drift is not None and candidate.keyed:
+        needs_approval = candidate.policy is not None or _need_of_approval(candidate, rules, decision) is not None
+        return replace(decision, unsafe=needs_approval)
+    has_drift = candidate.drift is not None
+    # The retry of a failed drift repair is still a repair, and must not bypass its approval.
+    if has_drift and candidate.keyed:
         decision = replace(decision, drifted=True)
-    repairs = candidate.drift is not None and rules.drift_repair is DriftRepair.CONVERGE
-    if decision.drifted or repairs or candidate.unit in rules.reapplied:
+    repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
+    if repairs_drift or candidate.unit in rules.reapplied:
         decision = replace(decision, restores=True)
     return _apply_approval(candidate, rules, decision)
 
@@ -267,16 +282,20 @@ def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
 def forward_only_commit(
     spec: Mapping[str, Any], recorded: DesiredUnit | None, observed: ObservedUnit | None, driver: Driver | None = None
 ) -> str | None:
-    """Return the source commit of a forward-only unit's receipt, or None for any other unit.
-
-    The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
-    """
-    if recorded is None or observed is None or observed.receipt is None:
+    """Return the source commit of a forward-only unit's receipt, or None for any other unit."""
+    receipt = observed.receipt if observed else None
+    if recorded is None or receipt is None:
         return None
-    if recorded.previous_commit and observed.receipt.execution_key != recorded.execution_key:
+    # After a failed execution, `source_commit` is that of the failure. It would skip versions that never ran.
+    if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
-    is_set = is_forward_only(spec) or is_forward_only(recorded.spec)
-    return recorded.source_commit if is_set and not defines_field(driver, "forwardOnly") else None
+    # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
+    if not is_forward_only(spec) and not is_forward_only(recorded.spec):
+        return None
+    # A driver's own field of this name predates the common one, and keeps its meaning.
+    if defines_field(driver, "forwardOnly"):
+        return None
+    return recorded.source_commit
 
 
 def kept_reason(commit: str) -> str:
@@ -309,7 +328,9 @@ def lost_history_warning(environment: str, unit: str, commit: str, source: str) 
 def needs_retry(observed: ObservedUnit) -> bool:
     """Return whether a unit has a failure that only `nyl recover` clears."""
     condition = observed.condition
-    return condition is not None and condition.state is ConditionState.FAILED and not condition.retryable
+    if condition is None:
+        return False
+    return condition.state is ConditionState.FAILED and not condition.retryable
 
 
 def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
@@ -357,12 +378,16 @@ def key_for_receipt(
     key = execution_key(driver, spec, inputs)
     if receipt is None or receipt.execution_key == key:
         return key
+    # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
     if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
         return receipt.execution_key
     if not _sensitive(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
         return key
-    earlier = (execution_key(driver, {**spec, "outputs": outputs}, inputs) for outputs in _unmarked(spec))
-    return receipt.execution_key if receipt.execution_key in earlier else key
+    # Hiding a leaked value must not run a one-time script again.
+    for outputs in _unmarked(spec):
+        if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
+            return receipt.execution_key
+    return key
 
 
 def without_sensitive_values(
@@ -373,18 +398,22 @@ def without_sensitive_values(
     for name, document in desired.items():
         stored = observed.get(name)
         sensitive = _sensitive(document.resolved_spec) if document else []
-        if stored and stored.receipt and stored.receipt.outputs.keys() & sensitive:
+        if stored is None or stored.receipt is None:
+            continue
+        if stored.receipt.outputs.keys() & sensitive:
             outputs = {output: value for output, value in stored.receipt.outputs.items() if output not in sensitive}
             cleaned[name] = replace(stored, receipt=replace(stored.receipt, outputs=outputs))
     return cleaned
 
 
 def _decide_condition(condition: Condition, policy: RecoveryPolicy, inspected: InspectOutcome | None) -> Decision:
+    """Decide whether a failed or uncertain unit runs again without an operator."""
     if condition.state is ConditionState.FAILED:
         if condition.retryable:
             return Decision(DecisionStatus.READY, _retry_reason(condition))
         stop = failure_stop(condition.reason, condition.category, retryable=False)
         return Decision(DecisionStatus.FAILED, condition.reason, stop=stop)
+    # The execution may have had effects. It runs again only if that is harmless, or an inspection found none.
     if condition.needs_operator:
         return _uncertain(condition.reason)
     if policy is RecoveryPolicy.CONVERGE:
@@ -422,32 +451,40 @@ def _awaiting(decision: Decision, stop: Stop) -> Decision:
 
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
+    """Run a unit with a current receipt for --reapply, after `nyl exec`, or to repair its drift."""
     is_drifted = candidate.drift is not None
+    # The unit is resolved again after its execution, and --reapply must not then run it a second time.
     if candidate.unit in rules.reapplied and not candidate.fresh:
         reason = f"forced with --reapply: {rules.reason}" if rules.reason else "forced with --reapply"
-        return _apply_approval(
-            candidate, rules, Decision(DecisionStatus.READY, reason, drifted=is_drifted, forced=True)
-        )
+        forced = Decision(DecisionStatus.READY, reason, drifted=is_drifted, forced=True)
+        return _apply_approval(candidate, rules, forced)
+    # After `nyl exec`, the receipt may no longer describe the resources.
     if candidate.repair is not None:
         repaired = Decision(DecisionStatus.READY, Clauses(_REPAIRED), drifted=is_drifted, repaired=True)
         return _apply_approval(candidate, rules, repaired)
-    if not is_drifted:
-        return candidate.decision
-    reason = Sentence(DRIFT, "" if candidate.drift == DRIFT.text else f": {candidate.drift}")
+    if is_drifted:
+        return _permit_drift_repair(candidate, rules)
+    return candidate.decision
+
+
+def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
+    """Run a current unit that has drifted, or report the drift if this run does not repair it."""
+    details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
+    reason = Sentence(DRIFT, details)
     repair = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    forced = _grant(candidate, Grant(approval=repair.stop is not None), reapply=True)
+    manual_repair = _grant(candidate, Grant(approval=repair.stop is not None), reapply=True)
+    # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
-        return _drifted(reason, forced)
+        return _drifted(reason, manual_repair)
     if rules.drift_repair is DriftRepair.MANUAL:
-        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), forced)
-    return repair if rules.repairs else replace(repair, status=DecisionStatus.DRIFTED)
+        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), manual_repair)
+    if not rules.repairs:
+        return replace(repair, status=DecisionStatus.DRIFTED)
+    return repair
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
-    """Attach the unit's approval and permission to the decision, or make the unit await approval.
-
-    The receipt stays unreadable if the unit's inputs changed or its last execution failed.
-    """
+    """Attach the unit's approval and permission to the decision, or make the unit await approval."""
     subject = ApprovalSubject(
         candidate.key,
         policy=candidate.policy,
@@ -460,11 +497,15 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     if stop is not None:
         if stop.lifted_by is not None:
             stop = replace(stop, lifted_by=_grant(candidate, stop.lifted_by, reapply=decision.forced))
-        return _awaiting(replace(decision, drifted=decision.drifted and candidate.current), stop)
+        # `drifted` makes a waiting unit readable. Consumers must not read one whose last execution failed.
+        waiting = replace(decision, drifted=decision.drifted and candidate.current)
+        return _awaiting(waiting, stop)
     if approval_covers(subject, approval):
         return replace(decision, approval=approval)
-    if candidate.policy is not None:  # `when: destructive`; any other policy has made the unit wait
-        return replace(decision, limit=replace(decision.limit or Permission(), destruction_needs_approval=True))
+    # Only `when: destructive` gets here. The unit starts, and stops if its plan would destroy something.
+    if candidate.policy is not None:
+        limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
+        return replace(decision, limit=limit)
     return decision
 
 
@@ -474,15 +515,19 @@ def _grant(candidate: Candidate, grant: Grant, *, reapply: bool) -> Grant:
 
 def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
     """Return why the unit requires approval, if it does."""
+    # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
     if candidate.repair is not None:
         return approval_stop(Cause.REPAIRED, repair_approval_reason(candidate.repair))
     if candidate.policy is not None and not candidate.policy.destructive_only:
         return MANUAL_APPROVAL
     if candidate.safe:
         return None
+    # Other clones cannot see a --local run, so CI could repeat the execution.
     if rules.local and not candidate.current:
         return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
-    if candidate.current or (decision.drifted and not decision.recovering):
+    # No change to the unit asks for this execution, which could repeat a one-time script.
+    retries_drift_repair = decision.drifted and not decision.recovering
+    if candidate.current or retries_drift_repair:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
     return None
 
@@ -494,9 +539,18 @@ def _sensitive(spec: Mapping[str, Any]) -> list[str]:
 def _unmarked(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the output declarations with some of the `sensitive` marks omitted or false."""
     outputs = spec["outputs"]
-    names = _sensitive(spec)
-    sizes = (len(names), *range(1, len(names)))
-    for subset in islice((subset for size in sizes for subset in combinations(names, size)), _MAX_SUBSETS):
-        plain = {name: {key: value for key, value in outputs[name].items() if key != "sensitive"} for name in subset}
-        yield {**outputs, **plain}
-        yield {**outputs, **{name: {**outputs[name], "sensitive": False} for name in subset}}
+    for names in islice(_subsets(_sensitive(spec)), _MAX_SUBSETS):
+        omitted = dict(outputs)
+        disabled = dict(outputs)
+        for name in names:
+            omitted[name] = {field: value for field, value in outputs[name].items() if field != "sensitive"}
+            disabled[name] = {**outputs[name], "sensitive": False}
+        yield omitted
+        yield disabled
+
+
+def _subsets(names: list[str]) -> Iterator[tuple[str, ...]]:
+    """Yield all the names first, and then each smaller selection, starting with single names."""
+    yield tuple(names)
+    for size in range(1, len(names)):
+        yield from combinations(names, size)
