@@ -3,7 +3,15 @@
 Suppose that `web` reads an output of `db`. `web` is blocked until `db` has a current receipt, and the attestations that
 `web` requires have passed. The output then enters the execution key of `web`, so a new value runs `web` again.
 
-Start at `Resolver._resolve`. It gathers the facts, and `engine/rules/decision.py` decides.
+Start at `Resolver._resolve`. It gathers the facts, and `engine/rules/decision.py` decides. A unit whose producers are
+readable passes through four steps:
+
+1. `_evaluate` computes its execution key.
+2. `_compare_with_state` makes it ready if that key differs from its receipt's, if its last execution may be retried,
+   or if a dependency with `rerun: true` has run since.
+3. `_resolve_forward_only` skips it if it is forward-only and the source commit has an older version.
+4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
+   the unit wait if the execution needs an approval.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -74,6 +82,8 @@ IsOlder = Callable[[str, str], bool | None]
 
 _Producers = Mapping[UnitAddress, ProducerReceipt | Unavailable]
 
+_WANTS_TO_RUN = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+
 _OBSTACLES = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
@@ -124,8 +134,21 @@ class Resolution(Struct, frozen=True):
         return self.decision.status
 
 
+class SourceFacts(Struct, frozen=True):
+    """The facts about the source commit that can keep a unit from running, although the commit declares it."""
+
+    commit: str = ""
+    is_older: IsOlder = lambda _unit, _recorded: False
+    is_diverged: Callable[[str], bool] = lambda _recorded: False
+    """Returns whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
+    exclusions: Mapping[str, str] = {}
+    """Unit -> the setting in the source that excludes it from runs."""
+    former_units: Mapping[str, Resolution] = {}
+    """The resolutions of the units that a later commit released or moved, and that have no record here."""
+
+
 class _Evaluation(Struct, frozen=True):
-    """The part of a resolution that does not depend on the unit's own state."""
+    """A unit's execution key and what it was computed from. It has no key if a fingerprint or render was skipped."""
 
     policy: RecoveryPolicy
     key: str | None = None
@@ -150,32 +173,37 @@ class Resolver:
         complete: CompletionOf = unchanged_completion,
         review: Reviewer | None = None,
         promotions: Promotions | None = None,
-        is_older: IsOlder = lambda *_: False,
-        source_commit: str = "",
-        is_diverged: Callable[[str], bool] = lambda _: False,
-        exclusions: Mapping[str, str] | None = None,
-        former: Mapping[str, Resolution] | None = None,
+        source: SourceFacts | None = None,
     ) -> None:
-        self._former = former or {}
-        self._exclusions = exclusions or {}
-        self.is_older = is_older
-        self._is_diverged = is_diverged
-        self._source_commit = source_commit
-        self._promotions = promotions or Promotions()
-        self._review = review
-        self._rules = rules or RunRules()
+        """Resolve all units. `order` lists each producer before its consumers."""
         self._units = units
         self._order = order
-        self._inputs = inputs
-        self._complete = complete
-        self._foreign = foreign
         self._dependents = dependents_of({name: unit.needs for name, unit in units.items()})
-        self._awaited: dict[str, set[str]] = {}
-        self._evaluated: dict[str, _Evaluation | NylError] = {}
-        self._reviews: dict[tuple[str, str], ReviewDecision] = {}
+
+        # These provide the inputs of an execution key.
+        self._inputs = inputs
+        self._foreign = foreign
+        self._complete = complete
+        self._promotions = promotions or Promotions()
+
+        # These decide whether a unit runs with that key.
         self.ledger = ledger
+        self._rules = rules or RunRules()
+        self._review = review
+        self._source = source or SourceFacts()
+
         self.resolutions: dict[str, Resolution] = {}
+        self._awaited: dict[str, set[str]] = {}
+        """Unit -> the producers in its environment that it still waits for."""
+        self._evaluated: dict[str, _Evaluation | NylError] = {}
+        """The results of `_evaluate_ahead`, by unit."""
+        self._reviews: dict[tuple[str, str], ReviewDecision] = {}
+        """The reviews of `_evaluate_ahead`, by unit and execution key."""
         self.renew(order)
+
+    def is_older(self, unit: str, recorded: str) -> bool | None:
+        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown."""
+        return self._source.is_older(unit, recorded)
 
     def approve(self, approved: Mapping[str, Consent]) -> None:
         """Apply approvals and resolve the approved units again."""
@@ -211,11 +239,13 @@ class Resolver:
         return [name for name in self._order if self.resolutions[name].awaits_recheck and self._rules.may_retest(name)]
 
     def _with_status(self, status: DecisionStatus, only: frozenset[str] | None, *, inspecting: bool) -> list[str]:
-        return sorted(
-            name
-            for name, unit in self.resolutions.items()
-            if unit.status is status and unit.decision.inspecting is inspecting and (only is None or name in only)
-        )
+        names = []
+        for name, resolution in self.resolutions.items():
+            if only is not None and name not in only:
+                continue
+            if resolution.status is status and resolution.decision.inspecting is inspecting:
+                names.append(name)
+        return sorted(names)
 
     def renew(self, changed: Iterable[str]) -> None:
         """Resolve units and their transitive dependents again."""
@@ -233,26 +263,30 @@ class Resolver:
     def advance(self, changed: str) -> tuple[dict[str, Decision], dict[str, Callable[[], None]]]:
         """Resolve a unit and the consumers that it unblocks. Blocked units keep their reasons until `renew`.
 
+        For example, when `db` has succeeded, `web` may turn out to be current, which unblocks its consumers in turn.
+
         Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or render first.
         Run the evaluation on any thread, then advance that consumer.
         """
-        decisions = dict[str, Decision]()
-        evaluations = dict[str, Callable[[], None]]()
+        decisions: dict[str, Decision] = {}
+        evaluations: dict[str, Callable[[], None]] = {}
         pending = [self._units[changed]]
         while pending:
             unit = pending.pop()
-            self.resolutions[unit.name] = self._resolve(unit)
-            decisions[unit.name] = self.resolutions[unit.name].decision
+            resolution = self._resolve(unit)
+            self.resolutions[unit.name] = resolution
+            decisions[unit.name] = resolution.decision
             for consumer in self._unblock_consumers(unit.name):
-                if not (hasattr(consumer.driver, "complete") or declared_inputs(consumer).fingerprint):
+                # A slow evaluation on this thread would delay the start of every other unit.
+                is_slow = hasattr(consumer.driver, "complete") or declared_inputs(consumer).fingerprint
+                if not is_slow:
                     pending.append(consumer)
                     continue
                 producers = self._producers(consumer)
-                available = all(isinstance(producer, ProducerReceipt) for producer in producers.values())
-                has_values = available and not self._promotions.missing(consumer)
-                if has_values and self._incarnation_conflict(consumer) is None:
+                if self._can_evaluate(consumer, producers):
                     evaluations[consumer.name] = partial(self._evaluate_ahead, consumer, producers)
                 elif self.resolutions[consumer.name].kept_commit is not None:
+                    # A skipped forward-only unit needs no values, so it can still unblock its consumers.
                     pending.append(consumer)
         return decisions, evaluations
 
@@ -260,140 +294,195 @@ class Resolver:
         """Return the consumers that waited only for this unit, if its receipt is now readable."""
         if isinstance(self._own_producer(name), Unavailable):
             return []
-        consumers = [consumer for consumer in sorted(self._dependents[name]) if name in self._awaited[consumer]]
-        for consumer in consumers:
-            self._awaited[consumer].remove(name)
-        return [self._units[consumer] for consumer in consumers if not self._awaited[consumer]]
+        unblocked = []
+        for consumer in sorted(self._dependents[name]):
+            awaited = self._awaited[consumer]
+            if name not in awaited:
+                continue
+            awaited.remove(name)
+            if not awaited:
+                unblocked.append(self._units[consumer])
+        return unblocked
+
+    def _can_evaluate(self, unit: CheckedUnit, producers: _Producers) -> bool:
+        """Return whether all of a unit's values are known, and no former incarnation blocks it."""
+        if _unavailable(producers) or self._promotions.missing(unit):
+            return False
+        return self._incarnation_conflict(unit) is None
 
     def _evaluate_ahead(self, unit: CheckedUnit, producers: _Producers) -> None:
         """Store the slow parts of a resolution. They stay valid until `rebase`, because readable units do not run."""
         evaluation = self._evaluate(unit, producers)
         self._evaluated[unit.name] = evaluation
-        if self._review and isinstance(evaluation, _Evaluation) and evaluation.key is not None:
+        if isinstance(evaluation, NylError) or evaluation.key is None:
+            return
+        if self._review:
             self._reviews[unit.name, evaluation.key] = self._review(unit, evaluation.key, evaluation.references)
 
     def _resolve(self, unit: CheckedUnit) -> Resolution:
+        """Resolve one unit. Its producers must have been resolved before it."""
+        name = unit.name
         producers = self._producers(unit)
-        self.ledger.dependencies[unit.name] = dependencies_of(unit, producers.values())
-        self._awaited[unit.name] = {
-            need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)
-        }
+        self.ledger.dependencies[name] = dependencies_of(unit, producers.values())
+        self._awaited[name] = {need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)}
         missing = _why_unavailable(producers)
-        unpromoted = self._promotions.missing_error(unit)
-        if unpromoted:
-            missing = Clauses(missing, Sentence("a promoted value is missing: ", unpromoted.diagnostic.fix))
-        if self.ledger.is_held(unit.name):
-            self.ledger.settle(unit.name, None)
+        promotion_error = self._promotions.missing_error(unit)
+        if promotion_error is not None:
+            missing = Clauses(missing, Sentence("a promoted value is missing: ", promotion_error.diagnostic.fix))
+
+        # A hold comes first, so that nothing runs a unit that an operator has frozen.
+        if self.ledger.is_held(name):
+            self.ledger.settle(name, None)
             return self._resolve_held(unit, producers, missing)
-        if fence := self._incarnation_conflict(unit):
-            return Resolution(blocked(Cause.FORMER_INCARNATION, fence))
-        if unit.name in self._former:
-            return self._former[unit.name]
-        if unit.name in self._exclusions:
+        conflict = self._incarnation_conflict(unit)
+        if conflict is not None:
+            return Resolution(blocked(Cause.FORMER_INCARNATION, conflict))
+        # A released or moved unit has no receipt here, so a hotfix or a rollback would run it as a new unit.
+        if name in self._source.former_units:
+            return self._source.former_units[name]
+        if name in self._source.exclusions:
             return self._resolve_excluded(unit, producers, missing)
-        if not missing:
-            resolution = self._resolve_available(unit, producers)
-            return self._resolve_kept(unit, resolution) or self._apply_rules(unit, resolution)
-        if skipped := self._resolve_skipped(unit, producers):
+        if missing:
+            return self._resolve_without_values(unit, producers, missing, promotion_error)
+
+        resolution = self._compare_with_state(unit, producers)
+        forward_only = self._resolve_forward_only(unit, resolution)
+        if forward_only is not None:
+            return forward_only
+        return self._permit(unit, resolution)
+
+    def _resolve_without_values(
+        self, unit: CheckedUnit, producers: _Producers, missing: str, promotion_error: NylError | None
+    ) -> Resolution:
+        """Block a unit that lacks a producer's receipt or a promoted value."""
+        # A forward-only unit that will not run needs no values, so a producer that is gone must not block a rollback.
+        skipped = self._skip_without_values(unit, producers)
+        if skipped is not None:
             return skipped
-        if unpromoted:
+        if promotion_error is not None:
             observed = self.ledger.observed_of(unit.name)
-            return Resolution(decide_blocked(missing, observed, Cause.PROMOTION), error=unpromoted)
+            return Resolution(decide_blocked(missing, observed, Cause.PROMOTION), error=promotion_error)
         return self._resolve_waiting(unit, producers, missing)
 
     def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+        """Block a unit until its producers are readable."""
+        # Of the producers with warnings, only those with an unmet attestation have no fix of their own.
         awaits_attestations = all(producer.warnings and not producer.fix for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
         decision = decide_blocked(missing, self.ledger.observed_of(unit.name), cause)
         return Resolution(decision, producers=producers)
 
-    def _resolve_skipped(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
-        """Resolve a unit that lacks a value, or return None if it is not skipped and therefore needs that value.
-
-        It still waits for the units of its own environment, so that its consumers run after them.
-        """
+    def _skip_without_values(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
+        """Skip a forward-only unit whose key is unknown. Return None if the unit is not skipped."""
         commit = self._forward_only_commit(unit)
-        if commit is None or not self._skips(unit.name, commit, None):
+        if commit is None or not self._goes_back(unit.name, commit, None):
             return None
         own = {address: producer for address, producer in producers.items() if address.environment is None}
-        if any(isinstance(producer, Unavailable) for producer in own.values()):
+        # It still waits for the units of its own environment, so that its consumers run after them.
+        if _unavailable(own):
             waiting = self._resolve_waiting(unit, own, _why_unavailable(own))
             return replace(waiting, kept_commit=commit)
         self.ledger.settle(unit.name, None)
-        return self._resolve_kept(unit, Resolution(Decision(DecisionStatus.BLOCKED), producers=own))
+        return self._resolve_forward_only(unit, Resolution(Decision(DecisionStatus.BLOCKED), producers=own))
 
     def _forward_only_commit(self, unit: CheckedUnit) -> str | None:
         """Return the commit before which a unit must not run. --reapply overrides `forwardOnly`."""
-        name = unit.name
-        ledger = self.ledger
-        if name in self._rules.reapplied:
+        if unit.name in self._rules.reapplied:
             return None
-        return forward_only_commit(unit.rendered.spec, ledger.desired_of(name), ledger.observed_of(name), unit.driver)
+        recorded = self.ledger.desired_of(unit.name)
+        observed = self.ledger.observed_of(unit.name)
+        return forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
 
-    def _skips(self, name: str, commit: str, key: str | None) -> bool | None:
-        """Return whether the source goes back behind the receipt of `commit`, or behind an unfinished execution.
+    def _goes_back(self, name: str, receipt_commit: str, key: str | None) -> bool | None:
+        """Return whether the source has an older version of a unit than one that has run; None if that is unknown."""
+        if self._goes_back_from_attempt(name, receipt_commit, key):
+            return True
+        return self.is_older(name, receipt_commit)
 
-        An ancestor of that execution's commit still runs if it has a version that the receipt lacks.
+    def _goes_back_from_attempt(self, name: str, receipt_commit: str, key: str | None) -> bool:
+        """Return whether the source goes back from an execution that started after the receipt and did not succeed.
+
+        Suppose that version 1 of a migration succeeded and version 3 failed. A rollback to version 1 must not run it
+        again, and neither must a hotfix that leaves it unchanged. Version 2 has never been applied, so it does run.
         """
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
-        if recorded and observed and observed.receipt and (attempts := attempts_of(recorded, observed)).started:
-            attempted = attempts.source_commit or recorded.source_commit
-            is_receipts_version = commit == self._source_commit or key == observed.receipt.execution_key
-            if (is_receipts_version or self._is_diverged(attempted)) and self.is_older(name, attempted):
-                return True
-        return self.is_older(name, commit)
+        receipt = observed.receipt if observed else None
+        if recorded is None or receipt is None:
+            return False
+        attempts = attempts_of(recorded, observed)
+        if not attempts.started:
+            return False
+        attempt_commit = attempts.source_commit or recorded.source_commit
+        is_receipts_version = receipt_commit == self._source.commit or key == receipt.execution_key
+        if is_receipts_version or self._source.is_diverged(attempt_commit):
+            return bool(self.is_older(name, attempt_commit))
+        return False
 
-    def _resolve_kept(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
-        """Resolve a forward-only unit to its receipt, or return None if the unit is not skipped."""
+    def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
+        """Keep an old migration from running against a newer database. Return None if the unit may run."""
         commit = self._forward_only_commit(unit)
-        observed = self.ledger.observed_of(unit.name)
-        if commit is None or not (observed and observed.receipt):
+        if commit is None:
             return None
-        skips = self._skips(unit.name, commit, resolution.key)
-        if skips is None and resolution.status is DecisionStatus.READY and resolution.key is not None:
-            warning = lost_history_warning(self.ledger.snapshot.environment, unit.name, commit, self._source_commit)
+        observed = self.ledger.observed_of(unit.name)
+        if observed is None or observed.receipt is None:
+            return None
+        goes_back = self._goes_back(unit.name, commit, resolution.key)
+        would_run = resolution.status is DecisionStatus.READY and resolution.key is not None
+        # Without the receipt's history, as after a force push, both running and skipping the unit would be a guess.
+        if goes_back is None and would_run:
+            warning = lost_history_warning(self.ledger.snapshot.environment, unit.name, commit, self._source.commit)
             return Resolution(decide_blocked(lost_history_reason(commit), observed, Cause.ERROR), warnings=(warning,))
-        if not skips:
+        if not goes_back:
             return None
         decision = decide_kept(resolution.decision, commit, observed, drift_of(observed, self.ledger.snapshot))
-        key = observed.receipt.execution_key if decision.readable else resolution.key
-        awaits_retry = needs_retry(observed) and not self._rules.retries
         return replace(
-            resolution, decision=decision, key=key, error=None, kept_commit=commit, awaits_retry=awaits_retry
+            resolution,
+            decision=decision,
+            key=observed.receipt.execution_key if decision.readable else resolution.key,
+            error=None,
+            kept_commit=commit,
+            awaits_retry=needs_retry(observed) and not self._rules.retries,
         )
 
-    def _apply_rules(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
-        ledger = self.ledger
-        name = unit.name
-        observed = ledger.observed_of(name)
+    def _permit(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
+        """Apply the run's options, the unit's approvals and the reviewed plan to a preliminary decision."""
         if resolution.key is None or resolution.resolved_spec is None:
-            return replace(resolution, decision=permit_unevaluated(resolution.decision, repair_of(observed)))
+            repair = repair_of(self.ledger.observed_of(unit.name))
+            return replace(resolution, decision=permit_unevaluated(resolution.decision, repair))
+        candidate = self._candidate(unit, resolution.key, resolution.resolved_spec, resolution.decision)
+        decision = permit(candidate, self._rules)
+        stopped = self.ledger.stopped.get(unit.name)
+        if stopped is not None:
+            # This run has already refused the unit's plan, so the unit must not become ready again.
+            review = ReviewDecision.of(stopped.stop)
+        elif self._review and decision.status in _WANTS_TO_RUN:
+            # A review can be slow, so only the units that have work get one.
+            earlier = self._reviews.get((unit.name, candidate.key))
+            review = earlier or self._review(unit, candidate.key, resolution.references)
+        elif decision.status is DecisionStatus.CURRENT:
+            return self._with_retest(unit, replace(resolution, decision=decision), candidate)
+        else:
+            return replace(resolution, decision=decision)
+        reviewed = replace(candidate, review=review)
+        return replace(resolution, decision=permit(reviewed, self._rules))
+
+    def _candidate(self, unit: CheckedUnit, key: str, spec: Mapping[str, Any], decision: Decision) -> Candidate:
+        observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
-        candidate = Candidate(
-            name,
-            resolution.key,
-            resolution.decision,
-            safe=recovery_policy(unit, resolution.resolved_spec) is RecoveryPolicy.CONVERGE,
-            drift=drift_of(observed, ledger.snapshot),
-            keyed=receipt is not None and receipt.execution_key == resolution.key,
+        return Candidate(
+            unit.name,
+            key,
+            decision,
+            safe=recovery_policy(unit, spec) is RecoveryPolicy.CONVERGE,
+            drift=drift_of(observed, self.ledger.snapshot),
+            keyed=receipt is not None and receipt.execution_key == key,
             fresh=receipt is not None and receipt.run == self._rules.run,
             policy=unit.rendered.approval,
-            replanned=ledger.replanned.get(name),
+            replanned=self.ledger.replanned.get(unit.name),
             repair=repair_of(observed),
             has_plan=unit.reports_digest,
         )
-        decision = permit(candidate, self._rules)
-        if stopped := ledger.stopped.get(name):
-            decision = permit(replace(candidate, review=ReviewDecision.of(stopped.stop)), self._rules)
-        elif self._review and decision.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
-            review = self._reviews.get((name, resolution.key)) or self._review(
-                unit, resolution.key, resolution.references
-            )
-            decision = permit(replace(candidate, review=review), self._rules)
-        elif decision.status is DecisionStatus.CURRENT:
-            return self._with_retest(unit, replace(resolution, decision=decision), candidate)
-        return replace(resolution, decision=decision)
 
     def _with_retest(self, unit: CheckedUnit, resolution: Resolution, candidate: Candidate) -> Resolution:
         """Add the test that a current unit has to repeat, and make the unit ready if this run executes it."""
@@ -403,25 +492,37 @@ class Resolver:
         resolution = replace(resolution, retest=retest)
         if retest.method is not RetestMethod.EXECUTION or not self._rules.may_retest(unit.name):
             return resolution
-        review = self._review(unit, candidate.key, resolution.references) if self._review else ReviewDecision()
+        review = ReviewDecision()
+        if self._review:
+            review = self._review(unit, candidate.key, resolution.references)
+        # The reviewed plan did not announce the test, so it waits for the next run.
         if review.stop is not None:
-            return resolution  # The reviewed plan did not announce the test, so it waits for the next run.
+            return resolution
         ready = replace(candidate, decision=Decision(DecisionStatus.READY, retest.reason), review=review)
         return replace(resolution, decision=permit(ready, self._rules))
 
     def _retest(self, unit: CheckedUnit, *, is_unattended: bool) -> Retest | None:
+        """Return the test that a unit has to repeat because a dependency ran after it, or None."""
         spec = unit.rendered.spec
-        if not declared_names(spec) or unit.name in self.ledger.rechecked:
+        if not declared_names(spec):
+            return None
+        # A check may report no result, and must not then be due again in the same run.
+        if unit.name in self.ledger.rechecked:
             return None
         method = retest_method(spec, is_unattended=is_unattended, can_recheck=unit.can_recheck)
         attestations = self.ledger.attestations
         dependency = outdating_dependency(spec, attestations.of(unit.name))
-        if dependency is None and method is RetestMethod.RECHECK and declared_names(spec, external=False):
-            dependency = attestations.later_dependency(unit.name)  # A check has no effects, so it needs no old result.
+        # An execution only repeats a test that had a result. A check has no effects, so it needs no old result.
+        checks_without_result = method is RetestMethod.RECHECK and dependency is None
+        if checks_without_result and declared_names(spec, external=False):
+            dependency = attestations.later_dependency(unit.name)
         return Retest(method, dependency) if method and dependency else None
 
     def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
-        """Return why a previous incarnation prevents the unit from starting, or None."""
+        """Return why a former incarnation prevents the unit from starting, or None.
+
+        Both have one name, so the new unit would overwrite the record from which the old one is torn down.
+        """
         recorded = self.ledger.desired_of(unit.name)
         if unit.name in self.ledger.takeover.removed and unit.name in self.ledger.dropped:
             return "a dead run tore it down; the next run creates it again"
@@ -434,57 +535,71 @@ class Resolver:
         return None
 
     def _resolve_held(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+        """Resolve a held unit. It is compared with the state only to report a pending change."""
         if missing:
             return Resolution(Decision(DecisionStatus.HELD, missing))
-        free = self._resolve_available(unit, producers)
-        waits = "a change is pending" if free.status is DecisionStatus.READY and free.key is not None else ""
-        return replace(free, decision=Decision(DecisionStatus.HELD, waits), error=None)
+        unheld = self._compare_with_state(unit, producers)
+        would_run = unheld.status is DecisionStatus.READY and unheld.key is not None
+        reason = "a change is pending" if would_run else ""
+        return replace(unheld, decision=Decision(DecisionStatus.HELD, reason), error=None)
 
     def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
         """Hold a unit that its own files exclude, unless it has no work. Its consumers read its last receipt."""
-        stop = Stop(Cause.HELD, excluded_by=self._exclusions[unit.name])
+        stop = Stop(Cause.HELD, excluded_by=self._source.exclusions[unit.name])
         if missing:
             return Resolution(Decision(DecisionStatus.HELD, missing, stop=stop))
-        free = self._resolve_available(unit, producers)
-        if free.status is DecisionStatus.CURRENT:
-            free = self._apply_rules(unit, free)
-        if free.status is DecisionStatus.CURRENT:
-            return free
-        return replace(free, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
+        included = self._compare_with_state(unit, producers)
+        # A current receipt does not rule out work, such as a drift repair.
+        if included.status is DecisionStatus.CURRENT:
+            included = self._permit(unit, included)
+        if included.status is DecisionStatus.CURRENT:
+            return included
+        return replace(included, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
 
-    def _resolve_available(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
-        found = self._evaluated.get(unit.name) or self._evaluate(unit, producers)
-        if isinstance(found, NylError):
-            # Cancellation is reported once for the run, not as an error of each unit.
-            reported = None if found.diagnostic.code is Code.RUN_CANCELLED else found.about(unit=unit.name)
-            return Resolution(blocked(Cause.ERROR, found.diagnostic.message), error=reported)
-        self.ledger.settle(unit.name, found.key)
+    def _compare_with_state(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
+        """Make the preliminary decision for a unit whose producers are all readable."""
+        evaluation = self._evaluated.get(unit.name) or self._evaluate(unit, producers)
+        if isinstance(evaluation, NylError):
+            return _failed_evaluation(unit, evaluation)
+        # Import a dead run's result first. Otherwise the unit would repeat an execution that has already succeeded.
+        self.ledger.settle(unit.name, evaluation.key)
         observed = self.ledger.observed_of(unit.name)
-        inspected = self.ledger.inspected.get(unit.name)
-        if found.key is None:
-            return Resolution(decide_unevaluated(observed, found.policy))
+        if evaluation.key is None:
+            return Resolution(decide_unevaluated(observed, evaluation.policy))
         attempted = self.ledger.has_attempt(unit.name)
-        if is_reverted_failure(found.key, observed, attempted=attempted) and not self.ledger.is_held(unit.name):
+        # The failed change had no effect and was reverted, so the unit needs neither `nyl recover` nor an execution.
+        if is_reverted_failure(evaluation.key, observed, attempted=attempted) and not self.ledger.is_held(unit.name):
             self.ledger.clear_condition(unit.name)
             observed = self.ledger.observed_of(unit.name)
-        version = unit.driver.behavior_version
-        retries = self._rules.retries
-        decision = decide(found.key, version, observed, found.policy, inspected, attempted=attempted, retries=retries)
-        decision = decide_rerun(decision, found.inputs, observed)
-        if decision.status is DecisionStatus.READY and (error := _size_error(unit, found.spec)):
-            return Resolution(decide_blocked(error.diagnostic.message, observed, Cause.ERROR), error=error)
+        decision = decide(
+            evaluation.key,
+            unit.driver.behavior_version,
+            observed,
+            evaluation.policy,
+            self.ledger.inspected.get(unit.name),
+            attempted=attempted,
+            retries=self._rules.retries,
+        )
+        decision = decide_rerun(decision, evaluation.inputs, observed)
+        if decision.status is DecisionStatus.READY:
+            # A unit must not start if its record cannot be stored.
+            error = _size_error(unit, evaluation.spec)
+            if error is not None:
+                return Resolution(decide_blocked(error.diagnostic.message, observed, Cause.ERROR), error=error)
         return Resolution(
             decision,
-            found.key,
-            found.spec,
-            found.inputs,
-            found.provenance,
-            found.readiness,
+            evaluation.key,
+            evaluation.spec,
+            evaluation.inputs,
+            evaluation.provenance,
+            evaluation.readiness,
             producers=producers,
-            references=found.references,
+            references=evaluation.references,
         )
 
     def _evaluate(self, unit: CheckedUnit, producers: _Producers) -> _Evaluation | NylError:
+        """Substitute a unit's references and compute its execution key. All producers must be readable."""
+
         def producer_at(address: UnitAddress) -> ProducerReceipt:
             producer = producers[address.seen_from(self.ledger.snapshot.environment)]
             assert isinstance(producer, ProducerReceipt)
@@ -507,17 +622,21 @@ class Resolver:
             return _Evaluation(policy)
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
-        spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
+
+        recorded = self.ledger.desired_of(unit.name)
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
+        # A dependency with `rerun: true` enters the key, so that its change runs this unit again.
+        spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
+        # Earlier releases left derived dependencies out of the key. An upgrade alone must not run the unit again.
         derived = [producer_at(address).receipt for address in unit.rendered.derived]
-        recorded = self.ledger.desired_of(unit.name)
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived)
         inputs = with_dependency_runs(inputs, spec, lambda address: producer_at(address).receipt)
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
         return _Evaluation(policy, key, spec, inputs, provenance, completion.readiness, values)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
+        """Return the receipt of each of a unit's producers, or why the unit cannot read it."""
         found: dict[UnitAddress, ProducerReceipt | Unavailable] = {}
         for need in sorted(unit.needs):
             found[UnitAddress(need)] = self._own_producer(need)
@@ -530,29 +649,44 @@ class Resolver:
     def _attested_producer(
         self, unit: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
     ) -> ProducerReceipt | Unavailable:
+        """Make a producer unavailable to a unit until the attestations that the unit requires have passed."""
         snapshot = self.ledger.snapshot
         in_preview = address.environment is None and snapshot.record.preview is not None
         attested = _require_attestations(snapshot.environment, unit, address, producer, in_preview=in_preview)
-        is_unmet = attested is not producer
-        if is_unmet and address.environment is None and self.resolutions[address.unit].retest:
+        if attested is producer:
+            return producer
+        # A reconcile repeats this test itself, so the operator must not be told to record a pass.
+        if address.environment is None and self.resolutions[address.unit].retest:
             return Unavailable.until_run(address.unit, "must repeat its test first")
         return attested
 
     def _own_producer(self, name: str) -> ProducerReceipt | Unavailable:
-        if moved := self.resolutions[name].moved:
-            return moved
-        decision = self.resolutions[name].decision
+        """Return the receipt of a unit in this environment, or why its consumers cannot read it."""
+        resolution = self.resolutions[name]
+        if resolution.moved is not None:
+            return resolution.moved
         observed = self.ledger.observed_of(name)
+        receipt = observed.receipt if observed else None
         provenance = self.ledger.provenance_of(name)
-        if decision.readable and observed is not None and observed.receipt is not None and provenance is not None:
-            attestations = self.ledger.attestations.of(name)
-            return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact, attestations)
-        if decision.status is DecisionStatus.READY and (decision.drifted or decision.repaired or decision.forced):
-            return Unavailable.until_run(name, "must run again first")
-        if decision.status in _OBSTACLES:
-            return Unavailable(f"{name} {_OBSTACLES[decision.status]}")
-        is_blocked = decision.status is DecisionStatus.BLOCKED
-        return Unavailable.until_run(name, "is blocked" if is_blocked else "has no current receipt")
+        # A consumer must not run with outputs that its producer is about to replace.
+        if not resolution.decision.readable:
+            return _unreadable(name, resolution.decision)
+        # A held unit counts as readable, but may never have run.
+        if receipt is None or provenance is None:
+            return _unreadable(name, resolution.decision)
+        return ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
+
+
+def _unreadable(name: str, decision: Decision) -> Unavailable:
+    """Explain why the consumers of a unit in their own environment cannot read it."""
+    repeats_execution = decision.drifted or decision.repaired or decision.forced
+    if decision.status is DecisionStatus.READY and repeats_execution:
+        return Unavailable.until_run(name, "must run again first")
+    if decision.status in _OBSTACLES:
+        return Unavailable(f"{name} {_OBSTACLES[decision.status]}")
+    if decision.status is DecisionStatus.BLOCKED:
+        return Unavailable.until_run(name, "is blocked")
+    return Unavailable.until_run(name, "has no current receipt")
 
 
 def _unavailable(producers: _Producers) -> list[Unavailable]:
@@ -561,6 +695,14 @@ def _unavailable(producers: _Producers) -> list[Unavailable]:
 
 def _why_unavailable(producers: _Producers) -> Clauses:
     return Clauses(*(producer.reason for producer in _unavailable(producers)))
+
+
+def _failed_evaluation(unit: CheckedUnit, error: NylError) -> Resolution:
+    decision = blocked(Cause.ERROR, error.diagnostic.message)
+    # Cancellation is reported once for the run, not as an error of each unit.
+    if error.diagnostic.code is Code.RUN_CANCELLED:
+        return Resolution(decision)
+    return Resolution(decision, error=error.about(unit=unit.name))
 
 
 def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> NylError | None:
@@ -581,7 +723,7 @@ def _with_warning(
     environment: str, consumer: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
 ) -> ProducerReceipt | Unavailable:
     """Add the warning that tells a blocked consumer how to make its producer readable."""
-    if not (isinstance(producer, Unavailable) and producer.fix):
+    if isinstance(producer, ProducerReceipt) or not producer.fix:
         return producer
     warning = Diagnostic(
         Code.DEPENDENCY_UNAVAILABLE,
@@ -611,6 +753,7 @@ def _require_attestations(
     names = {name for requirement in requirements for name in requirement.names}
     if any(requirement.all_declared for requirement in requirements):
         names.update(producer.declared)
+    # An empty list would pass, and the consumer would run after a producer that nothing has tested.
     if not names:
         return Unavailable(f"{address} declares no attestations")
     external = {name for requirement in requirements for name in requirement.external}
@@ -618,22 +761,25 @@ def _require_attestations(
     unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
     if not unmet:
         return producer
-
-    def fix(report: AttestationReport) -> str:
-        if in_preview and report.status is AttestationStatus.FAIL and not report.external:
-            return preview_retest(environment, report.status)
-        return Sentence(unmet_remedy(report, address, environment), ", then run ", command("reconcile", environment))
-
-    warnings = tuple(
-        Diagnostic(
-            Code.ATTESTATION_FAILING if report.status is AttestationStatus.FAIL else Code.ATTESTATION_PENDING,
-            f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
-            fix(report),
-            Severity.WARNING,
-            environment,
-            consumer.name,
-            consumer.rendered.location,
-        )
-        for report in unmet
-    )
+    warnings = tuple(_unmet_warning(environment, consumer, address, report, in_preview=in_preview) for report in unmet)
     return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
+
+
+def _unmet_warning(
+    environment: str, consumer: CheckedUnit, address: UnitAddress, report: AttestationReport, *, in_preview: bool
+) -> Diagnostic:
+    has_failed = report.status is AttestationStatus.FAIL
+    own_test_failed = has_failed and not report.external
+    if in_preview and own_test_failed:
+        fix = preview_retest(environment, report.status)
+    else:
+        fix = Sentence(unmet_remedy(report, address, environment), ", then run ", command("reconcile", environment))
+    return Diagnostic(
+        Code.ATTESTATION_FAILING if has_failed else Code.ATTESTATION_PENDING,
+        f"unit {consumer.name} is blocked: {describe_unmet(report, address)}",
+        fix,
+        Severity.WARNING,
+        environment,
+        consumer.name,
+        consumer.rendered.location,
+    )

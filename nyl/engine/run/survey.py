@@ -30,7 +30,7 @@ from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.former_units import recall_former_units
 from nyl.engine.resolution.producers import ForeignProducers, UpstreamOutcome
-from nyl.engine.resolution.resolver import Resolution, Resolver
+from nyl.engine.resolution.resolver import Resolution, Resolver, SourceFacts
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.decision import DecisionStatus, RunRules
 from nyl.engine.rules.declarations import RecordedKinds
@@ -141,11 +141,7 @@ def resolve_environment(
         replace(rules, retries=prepared.environment.is_preview),
         own.complete,
         promotions=own.promotions,
-        is_older=forks.is_older,
-        is_diverged=forks.is_diverged,
-        source_commit=prepared.source.commit,
-        exclusions=_exclusions(prepared),
-        former=former,
+        source=SourceFacts(prepared.source.commit, forks.is_older, forks.is_diverged, _exclusions(prepared), former),
     )
     lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
     lifecycle.declared_readers = partial(declared_readers, workspace, prepared)
