@@ -269,7 +269,7 @@ class TeardownRun(Run):
         if request.everything:
             source = self._recorded.source_commit
             check_decommission(self._workspace, self._environment, ledger, self._lifecycle.kinds, source)
-            self._lifecycle.owned = {name: kind for name, kind in owned.items() if name not in ledger.look_alikes}
+            self._lifecycle.disown(ledger.look_alikes)
         self._bind_approvals(ledger, self._units, self._lifecycle)
         return facts
 

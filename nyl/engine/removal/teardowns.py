@@ -135,6 +135,21 @@ class LifecycleWork(Struct):
     current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
     """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
 
+    def use_declarations(
+        self, needs: Callable[[], Needs], readers: Callable[[DesiredUnit], Iterable[Dependent]]
+    ) -> None:
+        """Take the dependencies of remaining units from the source, as well as from the state."""
+        self.declared_needs = needs
+        self.declared_readers = readers
+
+    def review_with(self, review: Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]) -> None:
+        """Limit deletions to those that were reviewed and are still wanted."""
+        self.review = review
+
+    def disown(self, names: Collection[str]) -> None:
+        """Remove units from the ownership set."""
+        self.owned = {name: kind for name, kind in self.owned.items() if name not in names}
+
     def obey_exclusions(self, workspace: Workspace, environment: Environment, commits: Callable[[], list[str]]) -> None:
         """Let Terragrunt's exclusions in `commits` stop teardowns. Like holds, they do not protect a preview."""
         current = cache(commits)

@@ -77,4 +77,4 @@ def limit_work(
     if tip or plan or shown is not None:
         reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, lambda name: resolver.ledger.observed_of(name))
         resolver.review_with(reviews.execution)
-        lifecycle.review = reviews.deletion
+        lifecycle.review_with(reviews.deletion)

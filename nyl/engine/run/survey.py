@@ -143,8 +143,8 @@ def resolve_environment(
         promotions=own.promotions,
         source=SourceFacts(prepared.source.commit, forks.is_older, forks.is_diverged, _exclusions(prepared), former),
     )
-    lifecycle.declared_needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
-    lifecycle.declared_readers = partial(declared_readers, workspace, prepared)
+    needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
+    lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, lambda: [prepared.source.commit])
     return resolver
 

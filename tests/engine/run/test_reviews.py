@@ -84,6 +84,6 @@ def test_a_release_need_not_be_shown():
 )
 def test_any_limit_makes_a_run_review_its_work(plan, shown, tip, count):
     reviewers = []
-    lifecycle = SimpleNamespace(permissions=SimpleNamespace(plan=plan), kinds=None, review=None)
+    lifecycle = SimpleNamespace(permissions=SimpleNamespace(plan=plan), kinds=None, review_with=reviewers.append)
     limit_work(None, SimpleNamespace(review_with=reviewers.append), lifecycle, tip, shown)
-    assert (len(reviewers), bool(lifecycle.review)) == (count, bool(count))
+    assert [each.__name__ for each in reviewers] == ["execution", "deletion"] * count
