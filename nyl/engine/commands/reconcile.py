@@ -5,7 +5,7 @@ The fetch that confirms one lease reads all selected environments, so that those
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import cached_property, partial
 from itertools import zip_longest
 
@@ -162,16 +162,26 @@ class ReconcileRun(Run):
         In any other case, including an error, `report` takes the lease and decides again from the start.
         """
         unconfirmed = self._workspace.unconfirmed
-        report = None
         sources = unconfirmed.get(self._name, set())
-        with suppress(NylError):
-            if (snapshot := self._transaction.unleased_state()) is not None:
-                with open_executor(self._invocation, self._recorded) as executor:
-                    report = None if self._has_work(snapshot, executor) else self._report_if_unchanged(executor)
+        try:
+            report = self._report_without_lease()
+        except NylError:
+            # The state was read without the lease and may be stale. The real run raises the error if it persists.
+            report = None
+        # The real run must confirm its source commits again, and must not repeat the warnings of this trial.
         unconfirmed[self._name] = sources
         self._warnings = []
         self._outcome = RunOutcome()
         return report
+
+    def _report_without_lease(self) -> EnvironmentReport | None:
+        snapshot = self._transaction.unleased_state()
+        if snapshot is None:
+            return None
+        with open_executor(self._invocation, self._recorded) as executor:
+            if self._has_work(snapshot, executor):
+                return None
+            return self._report_if_unchanged(executor)
 
     def _has_work(self, snapshot: StateSnapshot, executor: UnitExecutor) -> bool:
         """Resolve, and return whether a unit may start. An agenda cannot be asked, because it prepares the start."""
@@ -214,7 +224,8 @@ class ReconcileRun(Run):
         return super().report()
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
-        self._limit_work(self._resolve_units(snapshot, executor), executor)
+        own = self._resolve_units(snapshot, executor)
+        self._limit_work(own, executor)
         self._bind_approvals(self._resolver, self._lifecycle)
         return self._lifecycle.facts
 
@@ -229,6 +240,7 @@ class ReconcileRun(Run):
 
             for notice in rejected_promotions(invocation.states, records, snapshot, Severity.ERROR):
                 raise NylError(notice.code, notice.message, notice.fix, environment=self._name)
+        # An old job stops here if a newer commit is deployed, and in `_limit_work` if one has undone its work.
         self._warnings += check_source(self._workspace, prepared, self._transaction.store, snapshot)
         facts = RunFacts(
             self._name,
@@ -282,7 +294,8 @@ class ReconcileRun(Run):
         lifecycle = self._lifecycle
         executes = frozenset[str]() if self._request.deletions.only else self._only
         tip = check_tip(self._invocation, own, resolver, lifecycle, executor.slots, executes)
-        self._warnings += tip.warnings if tip else ()
+        if tip is not None:
+            self._warnings += tip.warnings
         limit_work(own, resolver, lifecycle, tip, self._shown)
 
     def _bind_approvals(self, resolver: Resolver, lifecycle: LifecycleWork) -> None:
@@ -435,10 +448,12 @@ class _Reconciler(Struct, dict=True):
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
-        attempt = partial(self._attempt, name, request)
         try:
-            # A pass that only finishes teardowns must not switch to a version whose units have not run.
-            run, report = attempt() if name in self.completed else self.invocation.with_latest_promotion(name, attempt)
+            if name in self.completed:
+                # A pass that only finishes teardowns must not switch to a version whose units have not run.
+                run, report = self._attempt(name, request)
+            else:
+                run, report = self.invocation.with_latest_promotion(name, partial(self._attempt, name, request))
         except NylError as error:
             self._record_failure(name, error)
             return EnvironmentReport.failed(name, error)
@@ -470,7 +485,8 @@ class _Reconciler(Struct, dict=True):
             raise cancelled_before_start_error(name)
         if isinstance(upcoming, NylError):
             raise upcoming
-        run = self._running = upcoming or self._prepare(name, request)
+        run = upcoming or self._prepare(name, request)
+        self._running = run
         if len(self.invocation.order) == 1:  # resolving twice would slow every change, and save two round trips at most
             return run, run.report()
         return run, run.idle_report or run.report(self._companions(name))

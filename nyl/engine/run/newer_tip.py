@@ -1,4 +1,11 @@
-"""Limit a run that is behind the tip of its branch to the work that the tip still wants."""
+"""Limit a run that is behind the tip of its branch to the work that the tip still wants.
+
+For example, one commit removes the unit `cache` and the next one restores it. If the first commit's job starts late,
+it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before any unit starts.
+
+A job whose work no newer commit undoes continues. However, a unit that the tip changes again may not delete or replace
+resources, and if the tip is invalid, no unit may. `reviews.py` applies these limits.
+"""
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -147,7 +154,10 @@ class NewerTip:
             self._error = error
             return
         work = PendingWork({name: self._execution(name, tip) for name in executions}, leaving, self._ledger.renames)
-        if undone := undone_work(work, declared) if tip else [f"no longer declares {self._name}"]:
+        if tip is None:
+            raise superseded_error(self._name, self._source, self.commit, [f"no longer declares {self._name}"])
+        undone = undone_work(work, declared)
+        if undone:
             raise superseded_error(self._name, self._source, self.commit, undone)
 
     def _check_history(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
