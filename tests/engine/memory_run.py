@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from nyl.engine.commands.reconcile import ReconcileRun
+from nyl.engine.commands.reconcile_run import ReconcileRun
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.scheduler import Scheduler
