@@ -18,6 +18,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.tool_result import ToolResult
+from nyl.engine.commands import reconcile_run
 from nyl.engine.commands.driver_plans import DriverPlans, Plannable, SpooledPlan, _plan_changes, collect_driver_plans
 from nyl.engine.commands.forecasts import _explain_own_inputs
 from nyl.engine.commands.pre_push import CheckedProject
@@ -93,6 +94,28 @@ def held_warning(environment: str, unit: UnitReport) -> Diagnostic | None:
 def cancelled_error(environment: str) -> NylError:
     """Return NYL-RUN-CANCELLED for a reconcile that started units."""
     return run._cancelled_error(environment, command("reconcile", environment))
+
+
+class ReconcileRun(reconcile_run.ReconcileRun):
+    """Takes the fields of `EnvironmentOptions` as separate arguments."""
+
+    def __init__(
+        self,
+        invocation: Any,
+        request: Any,
+        prepared: Any,
+        *,
+        only: frozenset[str] | None,
+        preceding: Any,
+        approvals: Any,
+        approver: Any,
+        plan: Any = None,
+        handover: Any = None,
+        shown: Any = None,
+        on_lease: Any = None,
+    ) -> None:
+        options = reconcile_run.EnvironmentOptions(only, approvals, approver, plan, shown)
+        super().__init__(invocation, request, prepared, options, preceding, handover=handover, on_lease=on_lease)
 
 
 def require_attestations(

@@ -2,6 +2,8 @@
 
 Unit names in options are checked for all environments before the first one runs, so that a typo changes nothing.
 The fetch that confirms one lease reads all selected environments, so that those without work need no lease.
+
+This module puts the environments in order. `reconcile_run.py` reconciles each one.
 """
 
 from collections.abc import Mapping
@@ -9,12 +11,12 @@ from contextlib import closing
 from functools import cached_property, partial
 from itertools import zip_longest
 
-from msgspec import Struct, field
-
+from nyl._moved import offer_released_names
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence
+from nyl.core.structs import replace
+from nyl.engine.commands import reconcile_run
 from nyl.engine.commands.deferred_teardowns import approvals_in_scope, finish_teardowns, first_pass
-from nyl.engine.commands.reconcile_run import ReconcileRun
 from nyl.engine.execution.approvals import (
     check_named,
     find_approvers,
@@ -27,15 +29,15 @@ from nyl.engine.prepare.plan_files import read_plan_file, read_shown_files
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.producers import UpstreamOutcome
-from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
-from nyl.engine.rules.permissions import Consent
-from nyl.engine.rules.reviewed_plan import ReviewedPlan
+from nyl.engine.rules.approvals import COPIED_DIGESTS, ApproverLookup, approvals_by_environment
 from nyl.engine.run.run import cancelled_before_start_error
 from nyl.engine.run.transaction import LeaseHook
 from nyl.engine.run.unit_options import unit_option_errors
+from nyl.git.config import Identity
 from nyl.state.leasing.grants import Handover, LeasePush
 
 _PROVIDED = frozenset({Result.CURRENT, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, Result.HELD, Result.DRIFTED})
+"""The results that do not block the consumers of a unit in later environments."""
 
 
 def reconcile(
@@ -52,150 +54,210 @@ def reconcile(
     identity = commit_identity(workspace, request.author)
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
-    named = units_by_environment(request.units, invocation.order)
-    plans = read_plan_file(request.plan, project_digest(workspace), invocation.order) if request.plan else {}
-    shown = read_shown_files(request.shown) if request.shown else None
-    choice = request.approval
-    copied = workspace.environ.get(COPIED_DIGESTS, "")
-    approvals = approvals_by_environment(choice.units, invocation.order, everything=choice.everything, copied=copied)
-    for name, approved in approvals.items():
-        check_named(name, approved, named[name] if named is not None else None)
-    approvers = find_approvers(workspace, identity, choice, approvals, lookup)
+    options = _environment_options(invocation, request, identity, lookup)
     with closing(invocation.sources), invocation.open_slots():
-        # A single run checks --unit and --approve before its first unit, without a second read of the state.
-        checks_first = len(invocation.order) > 1 or request.deletions.teardown_of
-        errors = unit_option_errors(invocation, request, approvals) if checks_first else ()
-        reconciler = _Reconciler(invocation, named, approvals, approvers, plans, shown, on_lease)
-        sections = errors or reconciler.run_all(request)
+        sections = _option_errors(invocation, request, options)
+        if not sections:
+            sections = _Reconciler(invocation, options, on_lease).run_all(request)
     return Report(ReportKind.RECONCILE, sections)
 
 
-class _Reconciler(Struct, dict=True):
-    """Runs the environments of one invocation in sequence, producers first."""
+def _environment_options(
+    invocation: Invocation, request: ReconcileRequest, identity: Identity, lookup: ApproverLookup | None
+) -> dict[str, reconcile_run.EnvironmentOptions]:
+    """Split --unit, --plan, --shown and --approve by environment. Raises NylError if one of them is invalid."""
+    workspace = invocation.workspace
+    order = invocation.order
+    named = units_by_environment(request.units, order) or {}
+    plans = {}
+    if request.plan:
+        plans = read_plan_file(request.plan, project_digest(workspace), order)
+    shown = None
+    if request.shown:
+        shown = read_shown_files(request.shown)
+    choice = request.approval
+    copied = workspace.environ.get(COPIED_DIGESTS, "")
+    approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied)
+    for name in order:
+        check_named(name, approvals[name], named.get(name))
+    approvers = find_approvers(workspace, identity, choice, approvals, lookup)
+    return {
+        name: reconcile_run.EnvironmentOptions(
+            only=named.get(name),
+            approvals=approvals[name],
+            approver=approvers.get(name),
+            plan=plans.get(name),
+            shown=None if shown is None else shown.get(name, {}),
+        )
+        for name in order
+    }
 
-    invocation: Invocation
-    named: Mapping[str, frozenset[str]] | None
-    approvals: Mapping[str, Approvals]
-    approvers: Mapping[str, Approver]
-    plans: Mapping[str, ReviewedPlan]
-    shown: Mapping[str, Mapping[str, list[Consent]]] | None
-    on_lease: LeaseHook | None
-    preceding: dict[str, UpstreamOutcome] = {}
-    completed: dict[str, EnvironmentReport] = {}
-    """The sections of the runs that recorded their results."""
-    _handover: Handover = field(default_factory=Handover)
-    _upcoming: ReconcileRun | NylError | None = None
-    """The next environment's run, if the previous run has prepared it."""
-    _running: ReconcileRun | None = None
+
+def _option_errors(
+    invocation: Invocation, request: ReconcileRequest, options: Mapping[str, reconcile_run.EnvironmentOptions]
+) -> tuple[EnvironmentReport, ...]:
+    """Check the unit names in options now, so that a typo for a later environment cannot change an earlier one."""
+    # A single run checks --unit and --approve before its first unit, without a second read of the state.
+    if len(invocation.order) <= 1 and not request.deletions.teardown_of:
+        return ()
+    approvals = {name: each.approvals for name, each in options.items()}
+    return unit_option_errors(invocation, request, approvals)
+
+
+class _Reconciler:
+    """Runs the environments of one invocation in sequence, producers first.
+
+    To save a round trip, the push that releases one lease also takes the next. A run therefore calls `_next_lease`
+    just before it ends, which prepares the following run.
+    """
+
+    def __init__(
+        self,
+        invocation: Invocation,
+        options: Mapping[str, reconcile_run.EnvironmentOptions],
+        on_lease: LeaseHook | None,
+    ) -> None:
+        self._invocation = invocation
+        self._options = options
+        self._on_lease = on_lease
+        self._handover = Handover()
+        self._preceding: dict[str, UpstreamOutcome] = {}
+        self._completed: dict[str, EnvironmentReport] = {}
+        """The sections of the runs that recorded their results."""
+        self._running: reconcile_run.ReconcileRun | None = None
+        self._upcoming: reconcile_run.ReconcileRun | NylError | None = None
+        """The next environment's run, or the error from preparing it, if `_next_lease` has prepared it."""
 
     def run_all(self, request: ReconcileRequest) -> tuple[EnvironmentReport, ...]:
         """Reconcile every environment, then finish the teardowns that waited for another one."""
-        order = self.invocation.order
+        order = self._invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
         sections = {}
         first = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
-                self._handover.prepare_next = partial(self._next_lease, name, following, first) if following else None
+                self._handover.prepare_next = None
+                if following:
+                    self._handover.prepare_next = partial(self._next_lease, name, following, first)
                 sections[name] = self.run(name, first)
         finally:
+            # A lease that was taken for a run that never started would block others until it expires.
             self._handover.withdraw()
-        return tuple((sections | finish_teardowns(self.invocation.states, request, self.completed, self.run)).values())
+        sections |= finish_teardowns(self._invocation.states, request, self._completed, self.run)
+        return tuple(sections.values())
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
         try:
-            if name in self.completed:
+            if name in self._completed:
                 # A pass that only finishes teardowns must not switch to a version whose units have not run.
                 run, report = self._attempt(name, request)
             else:
-                run, report = self.invocation.with_latest_promotion(name, partial(self._attempt, name, request))
+                run, report = self._invocation.with_latest_promotion(name, partial(self._attempt, name, request))
         except NylError as error:
             self._record_failure(name, error)
             return EnvironmentReport.failed(name, error)
         if run.ended_early is not None:
             self._record_failure(name, run.ended_early)
             return report
-        self.completed[name] = report
+        self._completed[name] = report
         self._record_results(name, run)
         return report
 
-    def _record_failure(self, name: str, error: NylError) -> None:
-        self.preceding[name] = UpstreamOutcome.failed(name, error)
-        if isinstance(self._upcoming, ReconcileRun) and self._upcoming.idle_report:
-            self._upcoming = None  # its report assumed that this run succeeds
-
-    def _record_results(self, name: str, run: ReconcileRun) -> None:
-        self.preceding[name] = UpstreamOutcome(
-            {
-                row.unit: Sentence(f"{name}/{row.unit} is {row.verdict}", row.detail and ": ", row.detail)
-                for row in run.verdicts
-                if row.verdict not in _PROVIDED and row.unit not in run.readable
-            }
-        )
-
-    def _attempt(self, name: str, request: ReconcileRequest) -> tuple[ReconcileRun, EnvironmentReport]:
+    def _attempt(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
         upcoming = self._upcoming
         self._upcoming = None
-        if self.invocation.workspace.cancelled():
+        if self._invocation.workspace.cancelled():
             raise cancelled_before_start_error(name)
         if isinstance(upcoming, NylError):
             raise upcoming
         run = upcoming or self._prepare(name, request)
         self._running = run
-        if len(self.invocation.order) == 1:  # resolving twice would slow every change, and save two round trips at most
+        # For a single environment, resolving twice would slow every change and save two round trips at most.
+        if len(self._invocation.order) == 1:
             return run, run.report()
-        return run, run.idle_report or run.report(self._companions(name))
+        if run.idle_report is not None:
+            return run, run.idle_report
+        return run, run.report(self._companions(name))
+
+    def _prepare(self, name: str, request: ReconcileRequest) -> reconcile_run.ReconcileRun:
+        prepared = self._invocation.prepare(name)
+        options = self._options[name]
+        if options.only is not None:
+            check_unit_names(name, options.only, prepared.units)
+        options = replace(options, approvals=approvals_in_scope(options.approvals, request))
+        return reconcile_run.ReconcileRun(
+            self._invocation,
+            request,
+            prepared,
+            options,
+            self._preceding,
+            handover=self._handover,
+            on_lease=self._on_lease,
+        )
+
+    def _record_failure(self, name: str, error: NylError) -> None:
+        """Block the consumers of a failed environment."""
+        self._preceding[name] = UpstreamOutcome.failed(name, error)
+        # The next run's report assumed that this run succeeds, so it could call a blocked consumer current.
+        if isinstance(self._upcoming, reconcile_run.ReconcileRun) and self._upcoming.idle_report:
+            self._upcoming = None
+
+    def _record_results(self, name: str, run: reconcile_run.ReconcileRun) -> None:
+        """Block the consumers of the units that a run left without a usable receipt."""
+        reasons: dict[str, str] = {}
+        for row in run.verdicts:
+            if row.verdict in _PROVIDED or row.unit in run.readable:
+                continue
+            separator = ": " if row.detail else ""
+            reasons[row.unit] = Sentence(f"{name}/{row.unit} is {row.verdict}", separator, row.detail)
+        self._preceding[name] = UpstreamOutcome(reasons)
 
     def _companions(self, name: str) -> frozenset[str]:
         """Return the later environments and their producers, whose states show which of them have work."""
-        order = self.invocation.order
-        completed = self.completed
-        previous = order[: order.index(name)][-2:]
-        later = order[order.index(name) + 1 :]
+        order = self._invocation.order
+        position = order.index(name)
+        previous = order[:position][-2:]
         # When every environment changes or fails, reading all of them for each one would take quadratic time.
-        if len(previous) == 2 and all(each not in completed or completed[each].written for each in previous):
+        if len(previous) == 2 and all(map(self._changed_or_failed, previous)):
             return frozenset()
-        return frozenset(later).union(*(self._producers.get(each, ()) for each in later))
+        companions = set()
+        for later in order[position + 1 :]:
+            companions.add(later)
+            companions.update(self._producers.get(later, ()))
+        return frozenset(companions)
+
+    def _changed_or_failed(self, name: str) -> bool:
+        return name not in self._completed or bool(self._completed[name].written)
 
     @cached_property
     def _producers(self) -> dict[str, frozenset[str]]:
-        workspace = self.invocation.workspace
-        rendered = self.invocation.rendered
+        workspace = self._invocation.workspace
+        rendered = self._invocation.rendered
         return {name: environments_needed(workspace, environment) for name, environment in rendered.items()}
 
-    def _prepare(self, name: str, request: ReconcileRequest) -> ReconcileRun:
-        prepared = self.invocation.prepare(name)
-        only = self.named[name] if self.named is not None else None
-        if only is not None:
-            check_unit_names(name, only, prepared.units)
-        return ReconcileRun(
-            self.invocation,
-            request,
-            prepared,
-            only=only,
-            preceding=self.preceding,
-            approvals=approvals_in_scope(self.approvals[name], request),
-            approver=self.approvers.get(name),
-            plan=self.plans.get(name),
-            handover=self._handover,
-            shown=None if self.shown is None else self.shown.get(name, {}),
-            on_lease=self.on_lease,
-        )
-
     def _next_lease(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:
-        """Prepare the following environment once the current one's work is recorded, if they share a remote."""
-        rendered = self.invocation.rendered
-        if following not in rendered or self.invocation.workspace.cancelled():
+        """Prepare the following environment once the current one's work is recorded. Return the push for its lease."""
+        rendered = self._invocation.rendered
+        if following not in rendered or self._invocation.workspace.cancelled():
             return None
+        # One push cannot reach two repositories.
         if rendered[current].environment.state.repository != rendered[following].environment.state.repository:
             return None
         assert self._running is not None
         self._record_results(current, self._running)
         try:
-            self._upcoming = self._prepare(following, request)
-            return None if self._upcoming.idle_report else self._upcoming.early_lease()
+            upcoming = self._prepare(following, request)
+            self._upcoming = upcoming
+            if upcoming.idle_report is not None:
+                return None
+            return upcoming.early_lease()
         except NylError as error:
+            # The error belongs in the following environment's report, and must not fail the current run.
             self._upcoming = error
             return None
+
+
+# The released `ReconcileRun` takes other arguments, so this module must not import the current one under that name.
+offer_released_names(__name__)

@@ -1,9 +1,18 @@
-"""The reconcile of one environment."""
+"""The reconcile of one environment. `Run.report` calls the steps that this module supplies.
+
+CI jobs can start out of order. A job for an old commit stops with NYL-SOURCE-SUPERSEDED before any unit starts:
+
+* in `_check_source`, if a newer commit is already deployed;
+* in `_limit_work`, if a newer commit of its branch undoes the job's work, even if that commit is not deployed yet.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import cached_property, partial
 
-from nyl.core.diagnostics import NylError, Severity
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.approvals import (
@@ -54,57 +63,101 @@ from nyl.state.leasing.grants import Handover, LeasePush
 from nyl.state.model.snapshot import StateSnapshot
 
 
+class EnvironmentOptions(Struct, frozen=True):
+    """The part of a reconcile's options that applies to one environment."""
+
+    only: frozenset[str] | None
+    """The units selected with --unit, or None without that option."""
+    approvals: Approvals
+    approver: Approver | None
+    plan: ReviewedPlan | None
+    """The plan passed to --plan."""
+    shown: Mapping[str, list[Consent]] | None
+    """The changes that the plans passed to --shown list for each unit, or None without that option."""
+
+
 class ReconcileRun(Run):
-    """Reconciles one prepared environment. `only` lists the units selected with --unit."""
+    """Reconciles one prepared environment. `preceding` has the outcomes of the environments that ran before it."""
+
+    # Both depend on the state, so `_resolve_units` creates them each time that it reads one.
+    _lifecycle: LifecycleWork
+    _resolver: Resolver
 
     def __init__(
         self,
         invocation: Invocation,
         request: ReconcileRequest,
         prepared: PreparedEnvironment,
-        *,
-        only: frozenset[str] | None,
+        options: EnvironmentOptions,
         preceding: Mapping[str, UpstreamOutcome],
-        approvals: Approvals,
-        approver: Approver | None,
-        plan: ReviewedPlan | None = None,
+        *,
         handover: Handover | None = None,
-        shown: Mapping[str, list[Consent]] | None = None,
         on_lease: LeaseHook | None = None,
     ) -> None:
         workspace = invocation.workspace
         store = invocation.states.store(prepared.environment)
-        source = prepared.source
-        identity = commit_identity(workspace, invocation.author)
-        is_transient = source.snapshot or (source.override and prepared.environment.is_preview)
-        archive = (source.commit,) if is_transient else ()
         transaction = Transaction(
             workspace,
             store,
             "reconcile",
-            identity,
+            commit_identity(workspace, invocation.author),
             request.wait_lease,
-            source.commit,
-            archive=archive,
+            prepared.source.commit,
+            archive=_commits_to_archive(prepared),
             handover=handover,
             on_lease=on_lease,
         )
-        super().__init__(
-            invocation, request, transaction, RecordedUnits(workspace, prepared.name, store.access.repository)
-        )
+        recorded = RecordedUnits(workspace, prepared.name, store.access.repository)
+        super().__init__(invocation, request, transaction, recorded)
         self._request = request
         self._prepared = prepared
-        self._only = only
         self._preceding = preceding
-        self._approvals = approvals
-        self._approver = approver
-        self._plan = plan
-        self._shown = shown
+        self._only = options.only
+        self._approvals = options.approvals
+        self._approver = options.approver
+        self._plan = options.plan
+        self._shown = options.shown
         self._fingerprints: dict[tuple[str, str], str] = {}
+        """Kept from `idle_report`, so that `report` does not run the fingerprint commands again."""
         self.verdicts: tuple[UnitReport, ...] = ()
         """The results of all units, including those that --unit hides."""
         self.readable: frozenset[str] = frozenset()
         """The units that have a current receipt, regardless of their results."""
+
+    def report(self, companions: Iterable[str] = ()) -> EnvironmentReport:
+        """Do the work that needs no lease, then run the environment.
+
+        Each fetch of its state also reads the states of the environments in `companions`.
+        """
+        store = self._transaction.store
+        self._batch_fetches(companions)
+        if self._request.repeats:
+            # A repeated CI job is probably outdated, so it should not hold the lease while it fetches history.
+            snapshot = store.read()
+            store.check_project(snapshot)
+            check_source(self._workspace, self._prepared, store, snapshot)
+        for commit in self._transaction.archive:
+            hand_over(commit, self._workspace.repository, store.access.repository)
+        return super().report()
+
+    def early_lease(self) -> LeasePush | None:
+        """Return the push that takes the lease on a remote, unless `report` has work to do before it."""
+        has_work_before_lease = self._request.repeats or self._transaction.archive
+        access = self._transaction.store.access
+        if has_work_before_lease or not isinstance(access.remote, Remote):
+            return None
+        return prepare_lease(access, self._transaction.request)
+
+    def _batch_fetches(self, companions: Iterable[str]) -> None:
+        """Read the other environments that this run needs in the same round trip as its own state."""
+        states = self._invocation.states
+        units = self._prepared.units.values()
+        if any(has_claims(unit.driver, unit.rendered.spec) for unit in units):
+            # A claim can conflict with a unit of any environment.
+            states.batch_all()
+        elif len(self._workspace.worktree.environments) > 1:
+            producers = environments_needed(self._workspace, self._prepared.rendered)
+            states.batch({*producers, *companions})
 
     @cached_property
     def idle_report(self) -> EnvironmentReport | None:
@@ -112,18 +165,23 @@ class ReconcileRun(Run):
 
         In any other case, including an error, `report` takes the lease and decides again from the start.
         """
-        unconfirmed = self._workspace.unconfirmed
-        sources = unconfirmed.get(self._name, set())
         try:
-            report = self._report_without_lease()
+            with self._trial():
+                return self._report_without_lease()
         except NylError:
             # The state was read without the lease and may be stale. The real run raises the error if it persists.
-            report = None
-        # The real run must confirm its source commits again, and must not repeat the warnings of this trial.
-        unconfirmed[self._name] = sources
-        self._warnings = []
-        self._outcome = RunOutcome()
-        return report
+            return None
+
+    @contextmanager
+    def _trial(self) -> Iterator[None]:
+        """Reset what the block changes, so that the real run confirms its source commits and warns only once."""
+        unconfirmed = self._workspace.unconfirmed.get(self._name, set())
+        try:
+            yield
+        finally:
+            self._workspace.unconfirmed[self._name] = unconfirmed
+            self._warnings = []
+            self._outcome = RunOutcome()
 
     def _report_without_lease(self) -> EnvironmentReport | None:
         snapshot = self._transaction.unleased_state()
@@ -139,95 +197,41 @@ class ReconcileRun(Run):
         own = self._resolve_units(snapshot, executor)
         resolver = self._resolver
         lifecycle = self._lifecycle
-        # The limits can cost a round trip, which the lease would repeat.
+        # `_limit_work` can cost a round trip, which the run under the lease would repeat.
         if resolver.ready(self._only) or resolver.recheckable():
             return True
         self._limit_work(own, executor)
-        self._bind_approvals(resolver, lifecycle)
+        self._bind_approvals()
         if lifecycle.deletes:
             lifecycle.agenda(resolver.ledger, self._request.deletions.scope).decide()
-        return any(
-            (resolver.ready(self._only), resolver.inspectable(self._only), lifecycle.status(TeardownStatus.READY))
-        )
-
-    def early_lease(self) -> LeasePush | None:
-        """Return the push that takes the lease on a remote, unless `report` has work to do before it."""
-        access = self._transaction.store.access
-        if self._request.repeats or self._transaction.archive or not isinstance(access.remote, Remote):
-            return None
-        return prepare_lease(access, self._transaction.request)
-
-    def report(self, companions: Iterable[str] = ()) -> EnvironmentReport:
-        """Do the work that needs no lease, then run the environment. Its fetches also read the `companions`."""
-        store = self._transaction.store
-        states = self._invocation.states
-        if any(has_claims(unit.driver, unit.rendered.spec) for unit in self._prepared.units.values()):
-            states.batch_all()
-        elif len(self._workspace.worktree.environments) > 1:
-            states.batch({*environments_needed(self._workspace, self._prepared.rendered), *companions})
-        if self._request.repeats:
-            # A repeated CI job is probably outdated, so it should not hold the lease while it fetches history.
-            snapshot = store.read()
-            store.check_project(snapshot)
-            check_source(self._workspace, self._prepared, store, snapshot)
-        for commit in self._transaction.archive:
-            hand_over(commit, self._workspace.repository, store.access.repository)
-        return super().report()
+        # An approval may have made a unit ready.
+        executions = resolver.ready(self._only)
+        inspections = resolver.inspectable(self._only)
+        teardowns = lifecycle.status(TeardownStatus.READY)
+        return bool(executions or inspections or teardowns)
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         own = self._resolve_units(snapshot, executor)
         self._limit_work(own, executor)
-        self._bind_approvals(self._resolver, self._lifecycle)
+        self._bind_approvals()
         return self._lifecycle.facts
 
     def _resolve_units(self, snapshot: StateSnapshot, executor: UnitExecutor) -> OwnInputs:
-        invocation = self._invocation
+        """Check the source commit, then decide on every unit. Return the evaluator of the units' inputs."""
         prepared = self._prepared
-        request = self._request
-        only = self._only
-        confirm_promotion(prepared, snapshot)
-        if records := unapplied_records(prepared, snapshot):
-            from nyl.engine.promotion.records import rejected_promotions
-
-            for notice in rejected_promotions(invocation.states, records, snapshot, Severity.ERROR):
-                raise NylError(notice.code, notice.message, notice.fix, environment=self._name)
-        # An old job stops here if a newer commit is deployed, and in `_limit_work` if one has undone its work.
-        self._warnings += check_source(self._workspace, prepared, self._transaction.store, snapshot)
-        facts = RunFacts(
-            self._name,
-            self._transaction.run,
-            prepared.source.commit,
-            prepared.source.revision,
-            snapshot.desired_commit,
-            reason="" if request.reapply else request.reason or "",
-            approver=self._approver,
-            reapply={"by": str(self._transaction.identity), "reason": request.reason or ""},
-            secret_values=self._workspace.secret_values,
-            secret_variables=lambda: self._workspace.secret_variables,
-        )
-        permissions = Permissions(
-            request.deletions.teardown,
-            request.deletions.dependents,
-            request.deletions.incomplete,
-            stops_at_waits=request.fail_fast,
-            allow_teardown_of=request.deletions.allowed_in(self._prepared.name),
-            plan=self._plan,
-        )
-        rules = RunRules(
-            facts.run,
-            prepared.environment.drift_repair,
-            only,
-            reapplied=only if request.reapply and only is not None else frozenset(),
-            reason=request.reason or "",
-            local=request.local,
-            retested=frozenset() if request.deletions.only else only,
-        )
+        states = self._invocation.states
+        self._warnings += self._check_source(snapshot)
+        facts = self._run_facts(snapshot)
+        permissions = self._teardown_permissions()
+        rules = self._run_rules()
+        # A run with --unit deletes nothing.
+        deletes = self._only is None
         owned = kinds_of(prepared.units)
-        self._lifecycle = lifecycle_work(invocation.states, facts, permissions, owned, executor, deletes=only is None)
+        self._lifecycle = lifecycle_work(states, facts, permissions, owned, executor, deletes=deletes)
         promotions = Promotions.of(prepared, snapshot.promotions)
-        own = own_inputs(invocation, prepared, executor.slots, promotions, self._fingerprints)
+        own = own_inputs(self._invocation, prepared, executor.slots, promotions, self._fingerprints)
         self._resolver = resolve_environment(
-            invocation,
+            self._invocation,
             prepared,
             snapshot,
             self._lifecycle,
@@ -236,41 +240,103 @@ class ReconcileRun(Run):
             preceding=self._preceding,
             own=own,
         )
-        self._warnings += claim_warnings(invocation.states, prepared, self._resolver, only, planning=False)
+        self._warnings += claim_warnings(states, prepared, self._resolver, self._only, planning=False)
         return own
+
+    def _check_source(self, snapshot: StateSnapshot) -> tuple[Diagnostic, ...]:
+        """Raise NylError if the state shows that the source commit must not be deployed. Return any warnings."""
+        # Another version may have been promoted while this run waited for the lease.
+        confirm_promotion(self._prepared, snapshot)
+        records = unapplied_records(self._prepared, snapshot)
+        if records:
+            from nyl.engine.promotion.records import rejected_promotions
+
+            # A version may have been rejected between its promotion and its first deployment.
+            for rejection in rejected_promotions(self._invocation.states, records, snapshot, Severity.ERROR):
+                raise NylError(rejection.code, rejection.message, rejection.fix, environment=self._name)
+        # An old job would roll back a newer commit that is already deployed.
+        return check_source(self._workspace, self._prepared, self._transaction.store, snapshot)
+
+    def _run_facts(self, snapshot: StateSnapshot) -> RunFacts:
+        source = self._prepared.source
+        reason = self._request.reason or ""
+        return RunFacts(
+            self._name,
+            self._transaction.run,
+            source.commit,
+            source.revision,
+            snapshot.desired_commit,
+            reason="" if self._request.reapply else reason,
+            approver=self._approver,
+            reapply={"by": str(self._transaction.identity), "reason": reason},
+            secret_values=self._workspace.secret_values,
+            secret_variables=lambda: self._workspace.secret_variables,
+        )
+
+    def _teardown_permissions(self) -> Permissions:
+        deletions = self._request.deletions
+        return Permissions(
+            allow_teardown=deletions.teardown,
+            allow_dependents=deletions.dependents,
+            allow_incomplete=deletions.incomplete,
+            stops_at_waits=self._request.fail_fast,
+            allow_teardown_of=deletions.allowed_in(self._prepared.name),
+            plan=self._plan,
+        )
+
+    def _run_rules(self) -> RunRules:
+        reapplied = frozenset[str]()
+        if self._request.reapply and self._only is not None:
+            reapplied = self._only
+        return RunRules(
+            run=self._transaction.run,
+            drift_repair=self._prepared.environment.drift_repair,
+            only=self._only,
+            reapplied=reapplied,
+            reason=self._request.reason or "",
+            local=self._request.local,
+            retested=self._executable,
+        )
+
+    @property
+    def _executable(self) -> frozenset[str] | None:
+        """The units that the run may execute, or None for all."""
+        if self._request.deletions.only:
+            return frozenset()
+        return self._only
 
     def _limit_work(self, own: OwnInputs, executor: UnitExecutor) -> None:
         """Limit the run to work that was reviewed and is still wanted. Raises NYL-SOURCE-SUPERSEDED."""
-        resolver = self._resolver
-        lifecycle = self._lifecycle
-        executes = frozenset[str]() if self._request.deletions.only else self._only
-        tip = check_tip(self._invocation, own, resolver, lifecycle, executor.slots, executes)
+        # An old job would apply a change, or tear down a unit, although a newer commit has reverted that.
+        tip = check_tip(self._invocation, own, self._resolver, self._lifecycle, executor.slots, self._executable)
         if tip is not None:
             self._warnings += tip.warnings
-        limit_work(own, resolver, lifecycle, tip, self._shown)
+        limit_work(own, self._resolver, self._lifecycle, tip, self._shown)
 
-    def _bind_approvals(self, resolver: Resolver, lifecycle: LifecycleWork) -> None:
+    def _bind_approvals(self) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""
         name = self._prepared.name
         units = self._prepared.units
-        request = self._request
-        approvals = self._approvals
-        leaving = lifecycle.outside(resolver.ledger)
-        if request.deletions.only:
-            check_leaving(name, approvals, leaving)
-        shown = units if self._only is None else units.keys() & self._only
-        resolutions = {} if request.deletions.only else {unit: resolver.resolutions[unit] for unit in shown}
+        leaving = self._lifecycle.outside(self._resolver.ledger)
+        if self._request.deletions.only:
+            check_leaving(name, self._approvals, leaving)
+            resolutions = {}
+        else:
+            selected = units if self._only is None else units.keys() & self._only
+            resolutions = {unit: self._resolver.resolutions[unit] for unit in selected}
 
         def reports_digest(unit: str) -> bool:
-            kinds = lifecycle.kinds
-            document = leaving.get(unit)
-            return kinds.reports_digest(document) if document else units[unit].reports_digest
+            if unit in leaving:
+                return self._lifecycle.kinds.reports_digest(leaving[unit])
+            return units[unit].reports_digest
 
-        follow_ons = {unit for unit, entry in self._plan.units.items() if entry.may_run} if self._plan else set()
-        bound = bind_approvals(approvals, Approvable(name, resolutions, leaving, reports_digest, follow_ons))
+        follow_ons = set[str]()
+        if self._plan is not None:
+            follow_ons = {unit for unit, entry in self._plan.units.items() if entry.may_run}
+        bound = bind_approvals(self._approvals, Approvable(name, resolutions, leaving, reports_digest, follow_ons))
         self._warnings += bound.warnings
-        resolver.approve(bound.executions)
-        lifecycle.approve(bound.teardowns)
+        self._resolver.approve(bound.executions)
+        self._lifecycle.approve(bound.teardowns)
 
     def _rebase(self, snapshot: StateSnapshot) -> None:
         ledger = self._resolver.ledger.overlay(snapshot)
@@ -289,7 +355,8 @@ class ReconcileRun(Run):
         if self._prepared.environment.is_preview:
             from nyl.engine.execution.new_claims import probe_claims
 
-            executions = replace(executions, probe=partial(probe_claims, executor, self._prepared), is_preview=True)
+            probe = partial(probe_claims, executor, self._prepared)
+            executions = replace(executions, probe=probe, is_preview=True)
         for agenda in alternate_agendas(inspections, executions):
             yield from self._if_ready(agenda)
 
@@ -300,19 +367,24 @@ class ReconcileRun(Run):
         from nyl.engine.execution.rechecks import Rechecks
 
         rechecks = Rechecks(names, self._prepared, self._resolver, executor)
+        # The lease must not expire during the checks, or another run would take it over.
         if not scheduler.extend_lease(rechecks.timeout, self._resolver.ledger):
             return False
         rechecks.run()
         return True
 
     def _teardowns(self) -> Iterator[Agenda]:
-        if self._lifecycle.deletes:
-            teardowns = self._lifecycle.agenda(self._resolver.ledger, self._request.deletions.scope)
-            if not (self._fail_fast and self._resolver.awaiting(self._only)):
-                yield from self._if_ready(teardowns)
-            teardowns.decide()
+        if not self._lifecycle.deletes:
+            return
+        teardowns = self._lifecycle.agenda(self._resolver.ledger, self._request.deletions.scope)
+        # With --fail-fast, a unit that waits for approval stops the run before it tears anything down.
+        is_stopped = self._fail_fast and self._resolver.awaiting(self._only)
+        if not is_stopped:
+            yield from self._if_ready(teardowns)
+        teardowns.decide()
 
     def _if_ready(self, agenda: Agenda) -> Iterator[Agenda]:
+        """Yield an agenda if it has a unit to start. The scheduler has run it when the generator resumes."""
         if agenda.ready(self._outcome.ended):
             yield agenda
             discard_inconclusive(self._outcome, self._resolver)
@@ -355,10 +427,25 @@ class ReconcileRun(Run):
         )
 
     def _is_failed_rollback(self, name: str) -> bool:
+        """Return whether a script failed in a version that is older than its recorded one."""
+        if self._outcome.ended[name].result not in (Result.FAILED, Result.UNCERTAIN):
+            return False
         unit = self._prepared.units.get(name)
+        if unit is None or not unit.is_script:
+            return False
         recorded = self._resolver.ledger.snapshot.desired.get(name)
-        failed = self._outcome.ended[name].result in (Result.FAILED, Result.UNCERTAIN)
-        if not (failed and unit and unit.is_script and recorded):
+        if recorded is None:
             return False
         promotion = self._prepared.source.promotion
-        return bool((promotion and promotion.rollback) or self._resolver.is_older(name, recorded.source_commit))
+        if promotion is not None and promotion.rollback:
+            return True
+        return bool(self._resolver.is_older(name, recorded.source_commit))
+
+
+def _commits_to_archive(prepared: PreparedEnvironment) -> tuple[str, ...]:
+    """Return the source commit if no branch may keep it: a worktree snapshot, or the --source of a preview."""
+    source = prepared.source
+    is_preview_override = source.override and prepared.environment.is_preview
+    if source.snapshot or is_preview_override:
+        return (source.commit,)
+    return ()
