@@ -1,20 +1,37 @@
-"""A run's lifecycle work: apply the ownership set, then tear down, retain or release units, consumers first.
+"""Tear down, retain or release the units that leave the ownership set, consumers first.
 
 For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` marks them as deleting. With
 --allow-teardown, `Teardowns.ready` offers `app` to the scheduler, and `Teardowns.advance` offers `db` once `app` is
 gone.
 
-A teardown can wait in four places, in this order:
+A teardown must pass four checks before it starts. Its `TeardownStatus` says why it waits, and `teardown_warnings.py`
+tells the user what to do about it.
 
-1. `rules.teardown.decide_teardown` checks the unit itself: its hold, its last result, --allow-teardown, its approval,
-   and the leaving consumers that must go first.
-2. `Teardowns._decide` checks whether Terragrunt excludes the unit in the current commit.
-3. `Teardowns._may_start` checks that its recorded files are available and its claims are granted.
-4. `Teardowns._check_dependents` checks that no remaining unit uses it, in this environment or another.
+1. `rules.teardown.decide_teardown` checks the unit and the other leaving units:
+
+       HELD               The unit is held.
+       FAILED, UNCERTAIN  Its last teardown or execution needs `nyl recover`.
+       UNREQUESTED        It may delete another unit's resources, so it needs `nyl teardown --unit`.
+       HAS_DEPENDENTS     `nyl teardown --all` spares it for a consumer that keeps its resources.
+       UNPERMITTED        It needs --allow-teardown.
+       UNREADY            It would leave resources behind, so it needs --allow-incomplete.
+       UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
+       BEHIND, WAITING    A leaving consumer must go first.
+
+2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
+3. `Teardowns._may_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing driver
+   has the same effect.
+4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
+
+With --fail-fast, a teardown that passes these checks also waits while another one needs an approval.
+
+A started teardown can still stop. The executor checks its plan against the approval and the policies. The driver may
+return `Waiting`, as a publication does until Argo CD has removed its workloads. A later run then continues the
+teardown, and the unit's producers are WAITING until it has finished.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
@@ -88,7 +105,7 @@ from nyl.engine.rules.teardown import (
 from nyl.project.resources import Environment
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
+from nyl.state.model.documents import DesiredUnit, Work
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy, TeardownOrder
 from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
@@ -101,48 +118,53 @@ if TYPE_CHECKING:
 TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder, Permission], TeardownOutcome]
 """Tears down a recorded unit."""
 
+_ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
+_FindReaders = Callable[[DesiredUnit], Iterable[Dependent]]
+
+_Waits = dict[str, frozenset[str]]
+"""Unit -> the waiting teardowns that block its producers: its own, or else those of its consumers."""
+
 
 class LifecycleWork(Struct):
-    """Tracks a run's deletions across rereads of the state.
+    """The deletions of one run. Unlike the ledger and the agenda, it is kept when the run rereads the state.
 
-    Without `deletes`, as in a run with --unit, returning units are restored but none is deleted.
+    Create it with `lifecycle_work`. A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
     """
 
     facts: RunFacts
     permissions: Permissions
     owned: Mapping[str, Kind]
+    """The ownership set, with each unit's kind."""
     kinds: RecordedKinds
     foreign: Callable[[str], tuple[Dependent, ...]]
     """Returns a unit's dependents in other environments."""
     deletes: bool = True
+    """False in a run with --unit, which restores returning units but deletes none."""
     read: "ReadRecorded | None" = None
-    """None in a preview, like `run` and `claims`."""
+    """Loads the drivers and files of recorded units."""
     run: TearDownUnit | None = None
     claims: ClaimGuard | None = None
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    review: Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision] | None = None
-    """Limits deletions to those that were reviewed and are still wanted."""
+    review: _ReviewDeletion | None = None
     find_claims: FindClaims | None = None
     declared_needs: Callable[[], Needs] = dict
     """Returns the declared producers of the units that are current, which replace their recorded ones."""
     others: ForeignDependents | None = None
-    """The states behind `foreign`."""
+    """The states of the other environments, which `foreign` reads."""
     preview: "PreviewTeardowns | None" = None
-    """Set if the environment is a preview. It also provides `read` and `run`."""
-    declared_readers: Callable[[DesiredUnit], Iterable[Dependent]] = lambda _: ()
+    """Set in a preview environment, where it also provides `read` and `run`."""
+    declared_readers: _FindReaders = lambda _: ()
     """Returns the declared units whose Terragrunt files name a leaving unit's directory."""
     current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
     """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
 
-    def use_declarations(
-        self, needs: Callable[[], Needs], readers: Callable[[DesiredUnit], Iterable[Dependent]]
-    ) -> None:
+    def use_declarations(self, needs: Callable[[], Needs], readers: _FindReaders) -> None:
         """Take the dependencies of remaining units from the source, as well as from the state."""
         self.declared_needs = needs
         self.declared_readers = readers
 
-    def review_with(self, review: Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]) -> None:
+    def review_with(self, review: _ReviewDeletion) -> None:
         """Limit deletions to those that were reviewed and are still wanted."""
         self.review = review
 
@@ -151,34 +173,45 @@ class LifecycleWork(Struct):
         self.owned = {name: kind for name, kind in self.owned.items() if name not in names}
 
     def obey_exclusions(self, workspace: Workspace, environment: Environment, commits: Callable[[], list[str]]) -> None:
-        """Let Terragrunt's exclusions in `commits` stop teardowns. Like holds, they do not protect a preview."""
-        current = cache(commits)
+        """Let Terragrunt's exclusions in `commits` stop teardowns."""
+        current_commits = cache(commits)
 
         def find(document: DesiredUnit) -> tuple[CurrentDirectory, ...]:
-            if environment.is_preview or not (is_terraform(document.unit) and document.resolved_spec.get("terragrunt")):
+            # A preview must always be removable, so it ignores exclusions as it ignores holds and Retain.
+            if environment.is_preview or not _is_terragrunt(document):
                 return ()
             from nyl.engine.removal.exclusions import current_directories
 
-            return current_directories(workspace, environment, current(), document)
+            return current_directories(workspace, environment, current_commits(), document)
 
         self.current_directories = find
+
+    def approve(self, approved: Mapping[str, Consent]) -> None:
+        """Allow the approved teardowns to start."""
+        self.permissions = replace(self.permissions, approved=approved)
 
     def settle(self, ledger: Ledger) -> None:
         """Update each recorded unit's lifecycle to match the ownership set."""
         self.settlement = settle_units(ledger, self.owned, self.kinds, deletes=self.deletes)
         for name in self.settlement.having(LifecycleChange.RETURNED):
             observed = ledger.observed_of(name)
-            if observed is not None and (cleared := without_teardown_condition(observed)) is not observed:
+            if observed is None:
+                continue
+            # Earlier releases recorded a refused teardown as a condition, which would make this unit run again.
+            cleared = without_teardown_condition(observed)
+            if cleared is not observed:
                 ledger.results[name] = Checkpoint(cleared)
 
     def settle_again(self, ledger: Ledger, outcome: RunOutcome) -> None:
-        """Repeat `settle` on a newer state, keeping the units that this run started."""
+        """Repeat `settle` on a newer state, keeping the units that this run started or imported."""
         kept = {*outcome.dispatched, *ledger.takeover.touched}
         undo_settlement(ledger, self.settlement, kept)
-        for name in {*self.record.released, *self.record.retained, *self.record.unused} - kept:
+        record = self.record
+        # The newer state may hold a unit that this run retained or released, so those are decided again.
+        for name in {*record.released, *record.retained, *record.unused} - kept:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
-        record = self.record
+        # Finished teardowns are not decided again, so the report would lose these details of them.
         self.record = TeardownRecord(
             allowed=record.allowed, previews=record.previews, incomplete=record.incomplete, confirmed=record.confirmed
         )
@@ -187,12 +220,10 @@ class LifecycleWork(Struct):
     def record_requests(self, ledger: Ledger, names: Iterable[str], intent: TeardownIntent) -> dict[str, DesiredUnit]:
         """Record a teardown request on recorded units, and return their documents."""
         requested = {name: with_request(ledger, name, intent, self.kinds) for name in sorted(names)}
-        ledger.desired.update({name: each for name, each in requested.items() if each != ledger.desired_of(name)})
+        for name, document in requested.items():
+            if document != ledger.desired_of(name):  # a repeated request writes nothing
+                ledger.desired[name] = document
         return requested
-
-    def approve(self, approved: Mapping[str, Consent]) -> None:
-        """Allow the approved teardowns to start."""
-        self.permissions = replace(self.permissions, approved=approved)
 
     def outside(self, ledger: Ledger) -> dict[str, DesiredUnit]:
         """Return the leaving units that this run may tear down."""
@@ -214,69 +245,157 @@ class LifecycleWork(Struct):
         return Deletions(ledger, self.settlement, self.record, outcome, before, self.facts.source_commit)
 
 
-class Teardowns(Struct):
-    """The agenda of units outside the ownership set, limited to `only` if given."""
+class Teardowns:
+    """The agenda of the leaving units, limited to `only` if given. Its decisions are kept in `record`."""
 
-    work: LifecycleWork
-    ledger: Ledger
-    only: frozenset[str] | None = None
-    record: TeardownRecord = field(default_factory=TeardownRecord)
-    _read: dict[str, RecordedUnit | NylError] = {}
-    _current: dict[str, tuple[CurrentDirectory, ...]] = {}
-    _claimed: set[str] = field(default_factory=set)
-    _graph: LeavingGraph = field(default_factory=lambda: LeavingGraph({}, set()))
-    _protects: Mapping[str, tuple[str, ...]] = {}
-    _spared: Mapping[str, tuple[str, ...]] = {}
+    def __init__(
+        self,
+        work: LifecycleWork,
+        ledger: Ledger,
+        only: frozenset[str] | None = None,
+        record: TeardownRecord | None = None,
+    ) -> None:
+        self.work = work
+        self.ledger = ledger
+        self.only = only
+        self.record = TeardownRecord() if record is None else record
+        self._graph = LeavingGraph({}, set())
+        self._protects: Mapping[str, tuple[str, ...]] = {}
+        """Unit that keeps its resources in `nyl teardown --all` -> the producers that it still needs."""
+        self._spared_for: Mapping[str, tuple[str, ...]] = {}
+        """Direct or indirect producer in `_protects` -> the units that need it."""
+        self._loaded: dict[str, RecordedUnit | NylError] = {}
+        """Unit -> its driver and recorded files, or why they are unavailable."""
+        self._current_directories: dict[str, tuple[CurrentDirectory, ...]] = {}
+        self._claimed: set[str] = set()
+        """The units whose claims have been requested."""
+
+    # The scheduler's interface
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
-        return len({*self._outside(), *ended})
+        return len({*self._leaving(), *ended})
 
     def ready(self, ended: Collection[str]) -> list[str]:
         """Return the teardowns that may start, consumers first. Retain or release the units that need none."""
         self.decide()
+        # A unit that is still in use would not start if it were approved, so it must not stop a run with --fail-fast.
         unapproved = [name for name in self._with_status(TeardownStatus.UNAPPROVED) if self._check_dependents(name)]
         if unapproved and self.work.permissions.stops_at_waits:
             return []
-        names = [name for name in self._with_status(TeardownStatus.READY) if name not in ended]
-        if names:
-            self._preload([*names, *sorted(queued_deletions(self.record.decisions))])
-        return [name for name in names if self._may_start(name)]
+        candidates = [name for name in self._with_status(TeardownStatus.READY) if name not in ended]
+        if not candidates:
+            return []
+        queued = sorted(queued_deletions(self.record.decisions))
+        self._preload([*candidates, *queued])
+        return [name for name in candidates if self._may_start(name)]
 
     def advance(self, name: str) -> Unblocked:
         """Decide on a unit and, once its deletion is complete, on the producers that waited only for it."""
         unblocked = Unblocked()
-        if name not in self.ledger.dropped and not self._decide_unit(name, {}):
-            self._offer(name, unblocked)
-            return unblocked
+        if name not in self.ledger.dropped:
+            is_complete = self._decide_unit(name, waits={})
+            if not is_complete:
+                self._offer(name, unblocked)
+                return unblocked
         for producer in self._graph.complete(name, removed=name in self.ledger.dropped):
-            if self.only is not None and producer not in self.only:
+            if not self._is_selected(producer):
                 continue
             if self.record.effects[producer] is LeavingEffect.TEARDOWN:
-                self._decide_unit(producer, {})
+                self._decide_unit(producer, waits={})
                 self._offer(producer, unblocked)
-            else:  # retain or release it only after the push, which may bring a hold
+            else:
+                # The next push may bring a hold, so the unit is retained or released only after it.
                 unblocked.deferred[producer] = lambda: None
         return unblocked
 
     def converges(self, name: str) -> bool:
-        """Return whether a teardown's recovery policy is `converge`."""
+        """Return whether a teardown is safe to run again after a crash."""
         return self.work.kinds.teardown_recovery(self.record.documents[name]) is RecoveryPolicy.CONVERGE
 
+    def begin(self, name: str) -> Started:
+        """Return a teardown with its start record."""
+        recorded = self._loaded[name]
+        assert isinstance(recorded, RecordedUnit)
+        assert self.work.run is not None
+        document = self.record.documents[name]
+        decided = self.record.decisions[name]
+        observed = self.ledger.observed_of(name)
+        receipt = self.ledger.facts_of(name)
+        order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
+        subject = replace(
+            recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
+        )
+        # A teardown that may only plan stays pending, or the next run would continue it without --allow-teardown.
+        may_only_plan = decided.limit is not None and decided.limit.covers_nothing
+        if not may_only_plan:
+            document = mark_in_progress(document)
+        decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
+        allowed = allowed_change(decided.approval, decided.limit)
+        tear_down = partial(self.work.run, subject, document, receipt, order, allowed)
+        return Started(self.work.facts.environment, recorded.unit, document, decision, tear_down)
+
+    def checkpoint(self, ended: Ended) -> Checkpoint:
+        """Return a teardown's checkpoint, and drop the documents of a removed unit."""
+        name = ended.unit
+        checkpoint = self._record_end(ended)
+        if isinstance(ended.outcome, Removed):
+            self.record.note_end(name, checkpoint)
+            self.ledger.remove(name)
+            return checkpoint
+        previous = self.ledger.results.get(name)
+        if previous is None:
+            return checkpoint
+        # The unit keeps its receipt. If that was imported from a dead run, its artifacts are not in the state yet.
+        return replace(checkpoint, artifacts=previous.artifacts, attestations=previous.attestations)
+
+    def renew(self, names: Iterable[str]) -> None:
+        """Do nothing, because `ready` always decides again."""
+
+    def _record_end(self, ended: Ended) -> Checkpoint:
+        """Record whether a teardown is now in progress, and return its result."""
+        name = ended.unit
+        document = self.record.documents[name]
+        observed = self.ledger.observed_of(name)
+        failed_before_start = isinstance(ended.outcome, Failed) and not ended.outcome.started
+        if failed_before_start and not is_in_progress(document):
+            # Nothing was destroyed. If it stayed in progress, the next run would continue it without --allow-teardown.
+            self.ledger.desired[name] = document
+            return unstarted_checkpoint(document, observed)
+        checkpoint = teardown_checkpoint(self.work.facts, as_recorded(ended, document, observed), observed)
+        self.record.documents[name] = ended.started.document
+        return checkpoint
+
+    def _offer(self, name: str, unblocked: Unblocked) -> None:
+        """Add a unit to `unblocked` if its teardown may start."""
+        status = self.record.decisions[name].status
+        if status is TeardownStatus.READY:
+            # Loading files here would delay the push of a result, so such a unit is left to `ready`.
+            if name in self._loaded and self._may_start(name):
+                unblocked.ready.append(name)
+        elif status is TeardownStatus.UNAPPROVED and self._check_dependents(name):
+            unblocked.stops = self.work.permissions.stops_at_waits
+
+    # Checks 1 and 2: the unit, the other leaving units, and exclusions
+
     def decide(self) -> Mapping[str, TeardownDecision]:
-        """Decide on every leaving unit, consumers first."""
-        outside = self._outside()
-        waiting = dict[str, frozenset[str]]()
-        if not outside:
+        """Decide on every leaving unit, consumers first. Retain or release the units that need no teardown."""
+        leaving = self._leaving()
+        if not leaving:
             return self.record.decisions
-        self.ledger.settle_rest()  # a dead run may have started a unit that is blocked now
-        needs = current_needs(self.ledger, self.work.declared_needs(), outside)
+        # A dead run may have started a consumer that is blocked now. Its resources must still protect its producers.
+        self.ledger.settle_rest()
+        needs = current_needs(self.ledger, self.work.declared_needs(), leaving)
         order = teardown_order(needs)
-        self._graph = LeavingGraph(needs, outside)
-        self._protects = self._protected_producers(needs, order, outside)
-        self._spared = {} if self.work.permissions.allow_dependents else spared_units(needs, self._protects)
+        self._graph = LeavingGraph(needs, leaving)
+        self._protects = self._protected_producers(needs, order, leaving)
+        self._spared_for = self._spared_producers(needs)
+        waits: _Waits = {}
         for name in order:
-            if name in outside and self._decide_unit(name, waiting):
+            if name not in leaving:
+                continue
+            is_complete = self._decide_unit(name, waits)
+            if is_complete:
                 self._graph.leaving.remove(name)
         return self.record.decisions
 
@@ -286,263 +405,295 @@ class Teardowns(Struct):
             if decision.status in READY_OR_UNAPPROVED:
                 self._check_dependents(name)
 
-    def begin(self, name: str) -> Started:
-        """Return a teardown with its start record."""
-        recorded = self._read[name]
-        assert isinstance(recorded, RecordedUnit)
-        observed = self._observed(name)
-        receipt = self.ledger.facts_of(name)
-        decided = self.record.decisions[name]
-        run = self.work.run
-        assert run is not None
-        document = self.record.documents[name]
-        order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
-        subject = replace(
-            recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current[name]
-        )
-        # A teardown that may only plan stays pending, or the next run would continue it without --allow-teardown.
-        if not (decided.limit and decided.limit.covers_nothing):
-            document = mark_in_progress(document)
-        decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
-        allowed = allowed_change(decided.approval, decided.limit)
-        return Started(
-            self.work.facts.environment,
-            recorded.unit,
-            document,
-            decision,
-            lambda: run(subject, document, receipt, order, allowed),
-        )
-
-    def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return a teardown's checkpoint, and drop the documents of a removed unit."""
-        name = ended.unit
-        before = self.ledger.results.get(name)
-        observed = self._observed(name)
-        document = self.record.documents[name]
-        outcome = ended.outcome
-        if isinstance(outcome, Failed) and not (outcome.started or is_in_progress(document)):
-            self.ledger.desired[name] = document
-            checkpoint = unstarted_checkpoint(document, observed)
-        else:
-            checkpoint = teardown_checkpoint(self.work.facts, as_recorded(ended, document, observed), observed)
-            self.record.documents[name] = ended.started.document
-        if isinstance(ended.outcome, Removed):
-            self.record.note_end(name, checkpoint)
-            self.ledger.remove(name)
-            return checkpoint
-        return (
-            replace(checkpoint, artifacts=before.artifacts, attestations=before.attestations) if before else checkpoint
-        )
-
-    def renew(self, names: Iterable[str]) -> None:
-        """Do nothing, because `ready` always decides again."""
-
-    def _decide_unit(self, name: str, waiting: dict[str, frozenset[str]]) -> bool:
-        """Decide on a leaving unit, and return whether that completes its deletion."""
+    def _decide_unit(self, name: str, waits: _Waits) -> bool:
+        """Decide on a leaving unit, and return whether its deletion is complete, so that its producers may follow."""
         document = self.ledger.desired_of(name)
-        consumers = self._graph.wait(name)
         assert document is not None
-        if self.only is not None and name not in self.only:
-            self._note_wait(name, consumers, waiting)
+        consumers = self._graph.wait(name)
+        if not self._is_selected(name):
+            # This run leaves the unit alone, but its producers must still wait for it.
+            self._note_wait(name, consumers, waits)
             return False
-        decision = self.record.errors.get(name) or self._decide(self._facts(name, document, consumers, waiting))
-        if isinstance(decision, NylError):
-            self.record.errors[name] = decision
-            decision = TeardownDecision(TeardownStatus.BROKEN, decision.diagnostic.message)
-        previous = self.record.decisions.get(name)
-        refused = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
-        # `decide_teardown` does not know the remaining dependents, so its answer must not replace their refusal.
-        if not (refused and decision.status in READY_OR_UNAPPROVED):
-            self.record.decisions[name] = decision
-        self.record.documents[name] = document
-        self.record.observed[name] = self._observed(name)
-        self.record.effects[name] = self._effect(name, document)
+        decision = self._decision(name, document, consumers, waits)
+        self._record_decision(name, document, decision)
         if decision.status is TeardownStatus.WAITING or self._is_waiting(name):
-            self._note_wait(name, consumers, waiting)
-        return self._settle(name, document, decision)
+            self._note_wait(name, consumers, waits)
+        if decision.status is TeardownStatus.RETAIN:
+            self._retain(name, document)
+            return True
+        if decision.status is TeardownStatus.RELEASE:
+            self._release(name, document)
+            return True
+        # Such a unit is not going to leave, so its producers treat it as a remaining consumer.
+        return decision.status is TeardownStatus.HAS_PRODUCERS
 
-    def _offer(self, name: str, unblocked: Unblocked) -> None:
-        """Add a teardown that may start. One whose files are not loaded is left to `ready`."""
-        status = self.record.decisions[name].status
-        if status is TeardownStatus.READY and name in self._read and self._may_start(name):
-            unblocked.ready.append(name)
-        elif status is TeardownStatus.UNAPPROVED and self._check_dependents(name):
-            unblocked.stops = self.work.permissions.stops_at_waits
+    def _decision(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownDecision:
+        # `decide_teardown` knows nothing of missing files or refused claims, and would call the unit ready again.
+        if name in self.record.errors:
+            return _broken(self.record.errors[name])
+        facts = self._facts(name, document, consumers, waits)
+        try:
+            facts = self._with_driver_facts(facts)
+        except NylError as error:
+            self.record.errors[name] = error
+            return _broken(error)
+        permissions = self.work.permissions
+        decision = decide_teardown(
+            facts,
+            allow_teardown=permissions.allow_teardown or name in permissions.allow_teardown_of,
+            allow_incomplete=permissions.allow_incomplete,
+            approval=permissions.approved.get(name),
+            needs_approvals=permissions.needs_approvals,
+        )
+        try:
+            self._check_exclusions(name, facts, decision)
+        except NylError as error:
+            self.record.errors[name] = error
+            return _broken(error)
+        return decision
 
-    def _with_status(self, status: TeardownStatus) -> list[str]:
-        """Return the remaining units that have a status, consumers first."""
-        decisions = self.record.decisions
-        dropped = self.ledger.dropped
-        return [name for name, decision in decisions.items() if decision.status is status and name not in dropped]
-
-    def _outside(self) -> set[str]:
-        return {name for name, document in self.ledger.recorded.items() if is_outside(document, self.work.owned)}
-
-    def _observed(self, name: str) -> ObservedUnit | None:
-        return self.ledger.observed_of(name)
-
-    def _effect(self, name: str, document: DesiredUnit) -> LeavingEffect:
-        """Return the effect of a deletion. The teardown of a unit that never ran would destroy another's resources."""
-        if self._never_ran(name, document):
-            return LeavingEffect.RELEASE
-        effect = self.work.kinds.leaving_effect(document)
-        preview = self.work.preview
-        if effect is LeavingEffect.TEARDOWN and preview and preview.is_shared(document, self._observed(name)):
-            return LeavingEffect.RELEASE
-        return effect
-
-    def _never_ran(self, name: str, document: DesiredUnit) -> bool:
-        return not (is_in_progress(document) or may_exist(document, self._observed(name)))
-
-    def _protected_producers(self, needs: Needs, order: Sequence[str], outside: Set[str]) -> dict[str, tuple[str, ...]]:
-        recorded = self.ledger.recorded
-        stored = self.ledger.snapshot.desired
-        torn_down = {name for name in outside if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
-        keeping = {name for name in outside if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
-        foreign = {}
-        if self.work.others and not self.work.permissions.allow_dependents:
-            foreign = {name: self.work.others.producers(recorded[name], self._observed(name)) for name in keeping}
-        return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
-
-    def _facts(
-        self, name: str, document: DesiredUnit, consumers: frozenset[str], waiting: Mapping[str, frozenset[str]]
-    ) -> TeardownFacts | NylError:
+    def _facts(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownFacts:
         effect = self._effect(name, document)
-        kinds = self.work.kinds
-        facts = TeardownFacts(
+        observed = self.ledger.observed_of(name)
+        return TeardownFacts(
             document,
-            self._observed(name),
+            observed,
             effect,
             held=self.ledger.is_held(name),
             consumers=tuple(sorted(consumers)),
-            waiting=tuple(sorted(_waits_of(consumers, waiting))),
+            waiting=tuple(sorted(_waits_of(consumers, waits))),
             policy=approval_policy(document.resolved_spec),
             replanned=self.ledger.replanned.get(name),
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
-            unproven=not kinds.retries and is_unproven(document, self._observed(name)),
+            # A preview has no operator to request the teardown of a script that never succeeded.
+            unproven=not self.work.kinds.retries and is_unproven(document, observed),
             protects=self._protects.get(name, ()),
-            spared_for=self._spared.get(name, ()),
+            spared_for=self._spared_for.get(name, ()),
         )
-        if facts.held or effect is not LeavingEffect.TEARDOWN:
+
+    def _with_driver_facts(self, facts: TeardownFacts) -> TeardownFacts:
+        """Add the facts that only the unit's driver knows. Raises NYL-KIND-UNKNOWN."""
+        # A missing driver must not fail a unit that is not going to be torn down.
+        if facts.held or facts.effect is not LeavingEffect.TEARDOWN:
             return facts
-        try:
-            recovery = kinds.recovery(document)
-            teardown_recovery = kinds.teardown_recovery(document)
-        except NylError as error:
-            return error
+        kinds = self.work.kinds
         return replace(
-            facts, recovery=recovery, teardown_recovery=teardown_recovery, has_plan=kinds.reports_digest(document)
+            facts,
+            recovery=kinds.recovery(facts.document),
+            teardown_recovery=kinds.teardown_recovery(facts.document),
+            has_plan=kinds.reports_digest(facts.document),
         )
+
+    def _check_exclusions(self, name: str, facts: TeardownFacts, decision: TeardownDecision) -> None:
+        """Raise NylError if Terragrunt excludes a teardown that may start in this run."""
+        may_start = decision.status in (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
+        if not may_start or facts.effect is not LeavingEffect.TEARDOWN:
+            return
+        if name not in self._current_directories:
+            self._current_directories[name] = self.work.current_directories(facts.document)
 
     def _review(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
-        if stopped := self.ledger.stopped.get(name):
+        stopped = self.ledger.stopped.get(name)
+        if stopped is not None:
+            # This run has already planned the teardown and was not allowed to apply it. It must not start again.
             return ReviewDecision.of(stopped.stop)
-        return self.work.review(name, document, effect) if self.work.review else ReviewDecision()
+        if self.work.review is None:
+            return ReviewDecision()
+        return self.work.review(name, document, effect)
 
-    def _decide(self, facts: TeardownFacts | NylError) -> TeardownDecision | NylError:
-        if isinstance(facts, NylError):
-            return facts
-        name = facts.document.unit.name
-        decision = decide_teardown(
-            facts,
-            allow_teardown=self.work.permissions.allow_teardown or name in self.work.permissions.allow_teardown_of,
-            allow_incomplete=self.work.permissions.allow_incomplete,
-            approval=self.work.permissions.approved.get(name),
-            needs_approvals=self.work.permissions.needs_approvals,
-        )
-        may_start = decision.status in (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
-        if may_start and facts.effect is LeavingEffect.TEARDOWN and name not in self._current:
-            try:
-                self._current[name] = self.work.current_directories(facts.document)
-            except NylError as error:
-                return error
-        return decision
+    def _effect(self, name: str, document: DesiredUnit) -> LeavingEffect:
+        """Return whether a leaving unit is torn down, retained or released."""
+        # A unit that never ran has no resources, so its teardown could only destroy those of another unit.
+        if self._never_ran(name, document):
+            return LeavingEffect.RELEASE
+        effect = self.work.kinds.leaving_effect(document)
+        preview = self.work.preview
+        if effect is not LeavingEffect.TEARDOWN or preview is None:
+            return effect
+        # A preview's script may name the resources of a declared environment, which its teardown would destroy.
+        if preview.is_shared(document, self.ledger.observed_of(name)):
+            return LeavingEffect.RELEASE
+        return effect
 
-    def _note_wait(self, name: str, consumers: frozenset[str], waiting: dict[str, frozenset[str]]) -> None:
-        """Record the waiting teardowns that block a unit's producers: its own, or else those of its consumers."""
-        waits = frozenset({name}) if self._is_waiting(name) else _waits_of(consumers, waiting)
-        if waits:
-            waiting[name] = waits
+    def _protected_producers(self, needs: Needs, order: Sequence[str], leaving: Set[str]) -> dict[str, tuple[str, ...]]:
+        """Return the units that keep their resources in `nyl teardown --all`, with the producers that they need."""
+        recorded = self.ledger.recorded
+        stored = self.ledger.snapshot.desired
+        torn_down = {name for name in leaving if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
+        keeping = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
+        # Once such a unit is released, nothing would stop another environment from tearing down its producers.
+        others = self.work.others
+        foreign = {}
+        if others is not None and not self.work.permissions.allow_dependents:
+            foreign = {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in keeping}
+        return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
 
-    def _is_waiting(self, name: str) -> bool:
-        observed = self._observed(name)
-        return observed is not None and observed.teardown is not None
+    def _spared_producers(self, needs: Needs) -> dict[str, tuple[str, ...]]:
+        if self.work.permissions.allow_dependents:
+            return {}
+        return spared_units(needs, self._protects)
 
-    def _settle(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> bool:
-        """Retain or release a unit if so decided, and return whether its producers need not wait for it."""
-        if decision.status is TeardownStatus.RETAIN:
-            self.record.retained[name] = remaining_resources(document, self._observed(name))
-            self.ledger.desired[name] = mark_retained(document)
-            return True
-        if decision.status is TeardownStatus.RELEASE:
-            if self._never_ran(name, document):
-                self.record.unused.add(name)
-            else:
-                self.record.released[name] = remaining_resources(document, self._observed(name))
-            self.ledger.remove(name)
-            return True
-        return decision.status is TeardownStatus.HAS_PRODUCERS
+    def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
+        previous = self.record.decisions.get(name)
+        was_in_use = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
+        # `decide_teardown` does not know the remaining dependents, so its answer must not replace their refusal.
+        if not (was_in_use and decision.status in READY_OR_UNAPPROVED):
+            self.record.decisions[name] = decision
+        self.record.documents[name] = document
+        self.record.observed[name] = self.ledger.observed_of(name)
+        self.record.effects[name] = self._effect(name, document)
+
+    def _note_wait(self, name: str, consumers: frozenset[str], waits: _Waits) -> None:
+        if self._is_waiting(name):
+            waits[name] = frozenset({name})
+        else:
+            waits[name] = _waits_of(consumers, waits)
+
+    def _retain(self, name: str, document: DesiredUnit) -> None:
+        self.record.retained[name] = remaining_resources(document, self.ledger.observed_of(name))
+        self.ledger.desired[name] = mark_retained(document)
+
+    def _release(self, name: str, document: DesiredUnit) -> None:
+        if self._never_ran(name, document):
+            self.record.unused.add(name)
+        else:
+            self.record.released[name] = remaining_resources(document, self.ledger.observed_of(name))
+        self.ledger.remove(name)
+
+    # Check 3: files and claims
 
     def _preload(self, names: Sequence[str]) -> None:
-        """Fetch the files and states that teardowns need, so that no fetch delays a result later."""
+        """Fetch the files, states and claims that teardowns need, so that no fetch delays a result later."""
         assert self.work.read is not None
         documents = [
             self.record.documents[name]
             for name in names
-            if name not in self._read and self.record.effects[name] is LeavingEffect.TEARDOWN
+            if name not in self._loaded and self.record.effects[name] is LeavingEffect.TEARDOWN
         ]
-        self._read.update(self.work.read(documents))
-        if unstarted := next((document for document in documents if not is_in_progress(document)), None):
-            self.work.foreign(unstarted.unit.name)
-        if self.work.claims:
-            units = (recorded.unit for recorded in self._read.values() if isinstance(recorded, RecordedUnit))
-            self.work.claims.preload(units, self.work.facts.source_commit)
-            if self.work.find_claims:
-                self.work.claims.establish(documents, self.ledger, self.work.facts.source_commit, self.work.find_claims)
+        self._loaded.update(self.work.read(documents))
+        unstarted = [document for document in documents if not is_in_progress(document)]
+        if unstarted:
+            self.work.foreign(unstarted[0].unit.name)  # the first call reads all other environments
+        self._preload_claims(documents)
+
+    def _preload_claims(self, documents: Sequence[DesiredUnit]) -> None:
+        claims = self.work.claims
+        if claims is None:
+            return
+        commit = self.work.facts.source_commit
+        units = (recorded.unit for recorded in self._loaded.values() if isinstance(recorded, RecordedUnit))
+        claims.preload(units, commit)
+        # A new unit may have taken over the resources of a leaving one without having recorded a claim yet.
+        if self.work.find_claims is not None:
+            claims.establish(documents, self.ledger, commit, self.work.find_claims)
 
     def _may_start(self, name: str) -> bool:
         """Check a ready teardown's files, claims and dependents, and record what prevents it."""
-        unit = self._read[name]
-        if isinstance(unit, RecordedUnit) and name not in self._claimed:
-            self._claimed.add(name)
-            unit = self._claim_error(unit.document) or unit
-        if isinstance(unit, NylError):
-            self.record.errors[name] = with_source_fix(self.record.documents[name].unit, unit)
-            self.record.decisions[name] = TeardownDecision(TeardownStatus.BROKEN, unit.diagnostic.message)
+        error = self._start_error(name)
+        if error is not None:
+            self.record.errors[name] = with_source_fix(self.record.documents[name].unit, error)
+            self.record.decisions[name] = _broken(error)
             return False
         return self._check_dependents(name)
 
-    def _claim_error(self, document: DesiredUnit) -> NylError | None:
+    def _start_error(self, name: str) -> NylError | None:
+        """Return why a unit's files are unavailable or its claims are refused. The claims are requested only once."""
+        recorded = self._loaded[name]
+        if isinstance(recorded, NylError):
+            return recorded
         claims = self.work.claims
-        request = claims and claims.request(document, Work.TEARDOWN, self.ledger, self.work.facts.source_commit)
+        if claims is None or name in self._claimed:
+            return None
+        self._claimed.add(name)
+        # Another unit may claim the same resources, which this teardown would destroy.
+        request = claims.request(recorded.document, Work.TEARDOWN, self.ledger, self.work.facts.source_commit)
         return request.error if request else None
 
+    # Check 4: remaining dependents
+
     def _check_dependents(self, name: str) -> bool:
-        """Return whether the unit has no remaining dependents or they are overridden, and record the decision."""
+        """Return whether the remaining dependents let a teardown start. If they do not, record HAS_DEPENDENTS."""
         document = self.record.documents[name]
-        kinds = self.work.kinds
+        # Dependents only prevent the start of a teardown. One that has started must be able to finish.
         if is_in_progress(document):
-            return True  # Dependents only prevent the start of a teardown.
-        remaining = map(self.ledger.desired_of, sorted(self._graph.consumers[name] - self._graph.leaving))
-        consumers = [each for each in remaining if each and each.unit.uid and not keeps_only_receipt(each, kinds)]
-        if may_be_recreated(document, self.work.owned):
-            # Its declared consumers wait for the new incarnation, so waiting for them would deadlock.
-            consumers = [each for each in consumers if is_tombstone(each) or each.unit.name in self._protects]
-        foreign = self.work.foreign(name)
-        users = (*(Dependent(consumer.unit.name) for consumer in consumers), *foreign)
-        gone = self._graph.leaving | self.ledger.dropped
-        users = with_readers(users, (each for each in self.work.declared_readers(document) if each.unit not in gone))
-        if not users or self.work.permissions.allow_dependents:
-            if users and self.record.decisions[name].status is TeardownStatus.READY:
-                self.record.allowed[name] = tuple(map(str, users))
-            if self.work.others and (previews := self.work.others.previews(name)):
-                self.record.previews[name] = previews
             return True
-        if self.work.others and any(map(self.work.others.remains, foreign)):
+        local = self._remaining_consumers(name, document)
+        foreign = self.work.foreign(name)
+        users = with_readers((*local, *foreign), self._remaining_readers(document))
+        if users and not self.work.permissions.allow_dependents:
+            self._refuse(name, users, foreign)
+            return False
+        # The transition commit lists an override only for a teardown that starts.
+        if users and self.record.decisions[name].status is TeardownStatus.READY:
+            self.record.allowed[name] = tuple(map(str, users))
+        self._note_previews(name)
+        return True
+
+    def _remaining_consumers(self, name: str, document: DesiredUnit) -> list[Dependent]:
+        """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
+        is_recreated = may_be_recreated(document, self.work.owned)
+        found = []
+        for consumer_name in sorted(self._graph.consumers[name] - self._graph.leaving):
+            consumer = self.ledger.desired_of(consumer_name)
+            if consumer is None or not consumer.unit.uid:
+                continue
+            if keeps_only_receipt(consumer, self.work.kinds):
+                continue
+            is_retained = is_tombstone(consumer) or consumer.unit.name in self._protects
+            # A declared consumer waits for the unit's new incarnation, so waiting for it would deadlock.
+            if is_recreated and not is_retained:
+                continue
+            found.append(Dependent(consumer.unit.name))
+        return found
+
+    def _remaining_readers(self, document: DesiredUnit) -> list[Dependent]:
+        """Return the units that stay and whose Terragrunt files name a unit's directory.
+
+        Deleting a producer's unit file also deletes the edges that were derived from it, so the graph lacks these.
+        """
+        gone = self._graph.leaving | self.ledger.dropped
+        return [reader for reader in self.work.declared_readers(document) if reader.unit not in gone]
+
+    def _refuse(self, name: str, users: Sequence[Dependent], foreign: Sequence[Dependent]) -> None:
+        others = self.work.others
+        # A consumer that is leaving its own environment should be torn down first, so no override is suggested for it.
+        if others is not None and any(map(others.remains, foreign)):
             self.record.overridable.add(name)
+        document = self.record.documents[name]
         self.record.decisions[name] = block_for_dependents(self.record.decisions[name], document, users)
-        return False
+
+    def _note_previews(self, name: str) -> None:
+        """Record the previews that use a unit, for a warning. An open pull request must not stop a teardown."""
+        if self.work.others is None:
+            return
+        previews = self.work.others.previews(name)
+        if previews:
+            self.record.previews[name] = previews
+
+    # Queries
+
+    def _leaving(self) -> set[str]:
+        return {name for name, document in self.ledger.recorded.items() if is_outside(document, self.work.owned)}
+
+    def _is_selected(self, name: str) -> bool:
+        return self.only is None or name in self.only
+
+    def _with_status(self, status: TeardownStatus) -> list[str]:
+        """Return the units that have a status and are not removed yet, consumers first."""
+        decisions = self.record.decisions
+        dropped = self.ledger.dropped
+        return [name for name, decision in decisions.items() if decision.status is status and name not in dropped]
+
+    def _never_ran(self, name: str, document: DesiredUnit) -> bool:
+        if is_in_progress(document):
+            return False
+        return not may_exist(document, self.ledger.observed_of(name))
+
+    def _is_waiting(self, name: str) -> bool:
+        """Return whether a unit's teardown has started and its driver returned `Waiting`."""
+        observed = self.ledger.observed_of(name)
+        return observed is not None and observed.teardown is not None
 
 
 def lifecycle_work(
@@ -554,11 +705,11 @@ def lifecycle_work(
     *,
     deletes: bool = True,
 ) -> LifecycleWork:
-    """Create an environment's lifecycle work. Without an executor, teardowns can only be previewed."""
+    """Create the deletions of one run. Without an executor, they are a dry run."""
     workspace = states.workspace
-    foreign = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_preview=executor is None)
-    kinds = RecordedKinds(workspace.recorded_driver, retries=foreign.is_disposable)
-    work = LifecycleWork(facts, permissions, owned, kinds, foreign, deletes, others=foreign)
+    others = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_preview=executor is None)
+    kinds = RecordedKinds(workspace.recorded_driver, retries=others.is_disposable)
+    work = LifecycleWork(facts, permissions, owned, kinds, foreign=others, deletes=deletes, others=others)
     if executor is None:
         return work
     from nyl.engine.execution.new_claims import ClaimFinder
@@ -570,7 +721,7 @@ def lifecycle_work(
         claims=executor.claims,
         find_claims=ClaimFinder(executor, facts.source_commit),
     )
-    if not foreign.is_disposable:
+    if not others.is_disposable:
         return work
     from nyl.engine.removal.preview_teardowns import PreviewTeardowns
 
@@ -583,5 +734,17 @@ def kinds_of(units: Mapping[str, CheckedUnit]) -> dict[str, Kind]:
     return {name: (unit.rendered.api_version, unit.rendered.kind) for name, unit in units.items()}
 
 
-def _waits_of(consumers: frozenset[str], waiting: Mapping[str, frozenset[str]]) -> frozenset[str]:
-    return frozenset[str]().union(*(waiting[consumer] for consumer in consumers if consumer in waiting))
+def _is_terragrunt(document: DesiredUnit) -> bool:
+    return is_terraform(document.unit) and bool(document.resolved_spec.get("terragrunt"))
+
+
+def _broken(error: NylError) -> TeardownDecision:
+    return TeardownDecision(TeardownStatus.BROKEN, error.diagnostic.message)
+
+
+def _waits_of(consumers: frozenset[str], waits: _Waits) -> frozenset[str]:
+    """Return the waiting teardowns that block a unit with these consumers."""
+    found = set[str]()
+    for consumer in consumers:
+        found.update(waits.get(consumer, ()))
+    return frozenset(found)
