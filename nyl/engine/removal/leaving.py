@@ -80,7 +80,7 @@ class TeardownRecord(Struct):
     unused: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown because they never ran."""
     observed: dict[str, ObservedUnit | None] = {}
-    """Likewise its observed document, which may have been imported from a dead run."""
+    """Each decided unit's last observed document, which may have been imported from a dead run."""
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
 
@@ -102,15 +102,18 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
     before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
         kind = owned.get(name)
-        stays = kind == (document.unit.api_version, document.unit.kind)
-        if not stays:
+        effect = LeavingEffect.TEARDOWN  # ignored for a unit that stays
+        if kind != (document.unit.api_version, document.unit.kind):
             document = _with_newest_policy(ledger, document, kinds)
+            # The spec of a script's failed attempt may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
-        effect = LeavingEffect.TEARDOWN if stays else kinds.leaving_effect(document)
+            effect = kinds.leaving_effect(document)
         move = decide_lifecycle(document, kind, effect)
-        similar = ledger.look_alikes.get(name)
-        move = with_successor(move, similar.address if similar and similar.shares_resources else None)
-        if move.change is LifecycleChange.KEPT or not (deletes or move.change in RETURNS):
+        move = with_successor(move, _successor(ledger, name))
+        if move.change is LifecycleChange.KEPT:
+            continue
+        # A run with --unit must not start the deletion of units that it was not asked about.
+        if not deletes and move.change not in RETURNS:
             continue
         moves[name] = move
         before[name] = document
@@ -121,12 +124,21 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
     return Settlement(owned, moves, before, _with_changed_policy(ledger))
 
 
+def _successor(ledger: Ledger, name: str) -> str | None:
+    """Return the address of the unit whose resources a leaving unit's teardown would probably destroy."""
+    look_alike = ledger.look_alikes.get(name)
+    # A unit that is merely similar causes a warning, but must not stop the teardown.
+    if look_alike is None or not look_alike.shares_resources:
+        return None
+    return look_alike.address
+
+
 def _with_changed_policy(ledger: Ledger) -> frozenset[str]:
     """Return the leaving units whose deletion policy differs from the stored one."""
     changed = set()
     for name, document in ledger.desired.items():
         stored = ledger.snapshot.desired.get(name)
-        if not document.deletion or stored is None:
+        if document.deletion is None or stored is None:
             continue
         if policy_of(document.resolved_spec) != policy_of(stored.resolved_spec):
             changed.add(name)
@@ -138,10 +150,15 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
+    # Without its pending deletion, the effect depends only on the policy and on the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    if twin := ledger.look_alikes.get(name):
-        return with_successor(decide_lifecycle(document, None, effect), twin.address).document or document
-    return with_teardown_request(document, intent, effect)
+    twin = ledger.look_alikes.get(name)
+    if twin is None:
+        return with_teardown_request(document, intent, effect)
+    # A requested teardown overrides the protection of a twin, and would destroy the resources that it keeps.
+    move = decide_lifecycle(document, None, effect)
+    move = with_successor(move, twin.address)
+    return move.document or document
 
 
 def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
@@ -149,33 +166,43 @@ def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> N
 
     `kept` lists units that have progressed since, such as started teardowns.
     """
-    for name in (settlement.moves.keys() | settlement.updated) - kept:
+    changed = settlement.moves.keys() | settlement.updated
+    for name in changed - kept:
         ledger.dropped.discard(name)
         ledger.desired.pop(name, None)
 
 
 def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     """Return whether an incarnation is being deleted, or would be if it were not held."""
-    if document.unit.uid is None or is_tombstone(document):
+    unit = document.unit
+    if unit.uid is None or is_tombstone(document):
         return False
-    if document.lifecycle is LifecycleState.HELD:
-        unit = document.unit
-        return document.deletion is not None or owned.get(unit.name) != (unit.api_version, unit.kind)
-    return document.lifecycle is LifecycleState.DELETING
+    if document.lifecycle is not LifecycleState.HELD:
+        return document.lifecycle is LifecycleState.DELETING
+    # A hold pauses a deletion without cancelling it.
+    if document.deletion is not None:
+        return True
+    return owned.get(unit.name) != (unit.api_version, unit.kind)
 
 
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
     """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
     if document.deletion is None or document.deletion.reason is not DeletionReason.DECOMMISSION:
         return False
-    was_kept = stored is not None and is_tombstone(stored) and not keeps_only_receipt(stored, kinds)
-    return was_kept or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+        return True
+    if stored is None or not is_tombstone(stored):
+        return False
+    return not keeps_only_receipt(stored, kinds)
 
 
 def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
     """Return whether a tombstone exists only because its unit is forward-only or spared. It protects no producer."""
-    is_retained = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
-    return is_tombstone(document) and not (is_retained or kinds.tears_down(document))
+    if not is_tombstone(document):
+        return False
+    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
+        return False
+    return not kinds.tears_down(document)
 
 
 def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
@@ -195,8 +222,10 @@ def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, Desi
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
             found[name] = document
-    removed = takeover.removed & ledger.dropped
-    return {name: doc for name, doc in found.items() if name not in removed}
+    # The snapshot still has the units that a dead run tore down.
+    for name in takeover.removed & ledger.dropped:
+        found.pop(name, None)
+    return found
 
 
 def find_leaving(
@@ -209,39 +238,47 @@ def find_leaving(
 
     Tombstones, held units and units without an incarnation are excluded.
     """
-    return tuple(
-        Leaving(name, why(name), effect(document))
-        for name, document in sorted(desired.items())
-        if name not in owned and document.lifecycle in _LEAVING and document.unit.uid is not None
-    )
+    leaving = []
+    for name, document in sorted(desired.items()):
+        if name in owned or document.unit.uid is None:
+            continue
+        if document.lifecycle in _LEAVING:
+            leaving.append(Leaving(name, why(name), effect(document)))
+    return tuple(leaving)
 
 
 def leaving_warning(
     environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit] | None = None
 ) -> Diagnostic:
     """Build the NYL-PLAN-UNITS-LEAVING warning. Restoring a unit does not cancel a teardown requested in `recorded`."""
-    documents = [recorded[entry.unit] for entry in leaving if recorded and entry.unit in recorded]
-    requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
-    fix = (
-        f"restore the {'other ' if requested else ''}units in source or in the unitSelector's labels if they should "
-        "stay; pass --fail-on-leaving to plan to make removals fail a pipeline"
-    )
-    if requested:
-        run = command("reconcile", environment)
-        finish = Sentence(
-            f"the teardown of {', '.join(requested)} was requested, so run ",
-            run,
-            " to finish it if it is still pending",
-        )
-        fix = finish if len(requested) == len(leaving) else Clauses(finish, fix)
     names = ", ".join(f"{entry.unit} ({entry.why})" for entry in leaving)
     return Diagnostic(
         Code.PLAN_UNITS_LEAVING,
         f"{len(leaving)} unit(s) leave the ownership set of {environment}: {names}",
-        fix,
+        _leaving_fix(environment, leaving, recorded or {}),
         Severity.WARNING,
         environment=environment,
     )
+
+
+def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
+    documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
+    requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
+    units = "other units" if requested else "units"
+    restore = (
+        f"restore the {units} in source or in the unitSelector's labels if they should stay; "
+        "pass --fail-on-leaving to plan to make removals fail a pipeline"
+    )
+    if not requested:
+        return restore
+    finish = Sentence(
+        f"the teardown of {', '.join(requested)} was requested, so run ",
+        command("reconcile", environment),
+        " to finish it if it is still pending",
+    )
+    if len(requested) == len(leaving):
+        return finish
+    return Clauses(finish, restore)
 
 
 def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
@@ -249,14 +286,15 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     document = ended.started.document
     outcome = ended.outcome
     receipt = recorded.receipt if recorded else None
-    before = recorded.teardown if recorded else None
     match outcome:
         case Removed():
             known = ObservedUnit(document.unit, receipt)
-            incomplete = "; ".join(reason for reason in (*document.readiness, outcome.incomplete) if reason)
+            reasons = (*document.readiness, outcome.incomplete)
+            incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
             return Checkpoint(known, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
         case Waiting():
+            before = recorded.teardown if recorded else None
             wait = _wait(facts, outcome, before, ended.ended_at)
             return Checkpoint(ObservedUnit(document.unit, receipt, teardown=wait), work=Work.TEARDOWN)
         case Failed() | Uncertain():
@@ -271,11 +309,15 @@ def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | No
     This applies without a policy too, because one may be added before the next run.
     """
     outcome = ended.outcome
-    if not isinstance(outcome, Failed) or outcome.started or outcome.category is not FailureCategory.EXECUTION:
+    if not isinstance(outcome, Failed):
         return ended
-    if not is_partly_removed(document, observed) and ended.started.unit.supports_policies:
-        return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
-    return ended
+    is_failed_plan = outcome.category is FailureCategory.EXECUTION and not outcome.started
+    if not is_failed_plan or not ended.started.unit.supports_policies:
+        return ended
+    # An earlier attempt has destroyed some resources, and the record must keep saying so.
+    if is_partly_removed(document, observed):
+        return ended
+    return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
 
 
 def order_of(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
@@ -326,22 +368,29 @@ def _with_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKi
     """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
     name = document.unit.name
     uid = document.unit.uid
+    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
-    if updated != document and not ledger.is_held(name):
-        ledger.desired[name] = updated
-        return updated
-    return document
+    if updated == document or ledger.is_held(name):
+        return document
+    ledger.desired[name] = updated
+    return updated
 
 
 def _confirmed_by(document: DesiredUnit) -> str:
+    """Name the operator who confirmed that the resources are gone. The text is empty if nobody did."""
     request = document.deletion.requested if document.deletion else None
-    return f"confirmed by {request.by}" if request is not None and request.confirm_removed else ""
+    if request is None or not request.confirm_removed:
+        return ""
+    return f"confirmed by {request.by}"
 
 
 def _wait(facts: RunFacts, outcome: Waiting, before: TeardownWait | None, now: Instant) -> TeardownWait:
-    """Reuse the previous record if there was no progress, so that the run writes no state."""
-    if before is not None and (before.reason, before.progress) == (outcome.reason, outcome.progress):
+    """Return the record of a waiting teardown."""
+    if before is None:
+        return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
+    # A new record names this run, so every run would write a state commit although nothing has changed.
+    if (before.reason, before.progress) == (outcome.reason, outcome.progress):
         return before
-    return TeardownWait(facts.run, before.since if before else now, outcome.reason, outcome.progress)
+    return TeardownWait(facts.run, before.since, outcome.reason, outcome.progress)

@@ -1,11 +1,15 @@
 """Require evidence in the source before a recorded unit leaves.
 
-Its declaration must be readable or provably gone, and its newest deletion policy applies.
+A unit is also missing from a commit if its file no longer parses, or if the commit is a hotfix that branched off before
+the unit was added. Neither asks for a teardown. nyl therefore checks that the declaration is readable or provably gone,
+and applies the deletion policy of the newest declaration, even if no run has recorded it.
 """
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache, partial
+
+from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems
@@ -44,6 +48,15 @@ _GROUP = "EnvironmentGroup"
 _DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
 
 
+class _SelectedSource(Struct, frozen=True):
+    """The source commit that a reconcile would use."""
+
+    commit: str | None
+    """None if the environment has none, as before its first promotion or after its branch was deleted."""
+    is_allowed: bool
+    """Whether a reconcile may run from it."""
+
+
 def check_removals(
     prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
 ) -> tuple[Diagnostic, ...]:
@@ -61,12 +74,14 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        since = forks and _merely_lacked(prepared, ledger, forks, kinds, updated)
+        since = None
+        if forks is not None:
+            since = _spare_since(prepared, ledger, forks, kinds, updated)
         if since:
             updated = mark_retained(updated, since)
-        # Without a teardown there is nothing to decide, and a unit of another kind releases the tombstone at once.
-        if since and kinds.tears_down(document) and name not in prepared.kinds:
-            warnings.append(kept_warning(prepared.name, name, prepared.source.commit, since))
+            # Without a teardown there is nothing to decide, and a unit of another kind releases the tombstone at once.
+            if kinds.tears_down(document) and name not in prepared.kinds:
+                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, since))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
     ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
@@ -74,7 +89,11 @@ def check_removals(
 
 
 class RemovalEvidence:
-    """Examines one commit for one environment. `deployed` is the environment's last reconciled commit."""
+    """Reads the deletion policies of one environment's recorded units from a commit and its history.
+
+    `deployed` is the environment's last reconciled commit. A file is *encoded* if it is encrypted or stored through a
+    Git filter, and a *link* is a symlink or a submodule. Either can hide a declaration from nyl.
+    """
 
     def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
         self._environment = environment
@@ -82,140 +101,224 @@ class RemovalEvidence:
         self._deployed = deployed
         self._kinds = RecordedKinds(workspace.recorded_driver)
         self._history = DeclarationHistory(workspace, environment)
-        self._at = cache(partial(CommitFiles, workspace))
-        self._now = self._at(commit)
-        self._behind = cache(lambda link: documents_behind(link, self._now.project, workspace.root))
+        self._files_at = cache(partial(CommitFiles, workspace))
+        self._files = self._files_at(commit)
+        self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
 
     def policy(self, document: DesiredUnit) -> DeletionPolicy:
         """Return a recorded unit's deletion policy. Raises the errors of `deletion_policies`."""
         unit = document.unit
-        recorded = policy_of(document.resolved_spec)
         lineage = self._history.lineage(unit, self._commit)
-        if lineage is None and self._kinds.tears_down(document):
-            raise self._unknown_policy_error(unit.name, None)
-        found = next(self._unreadable(document, lineage or Lineage()), None)
-        if found is not None:
-            raise self._unreadable_error(unit.name, found)
-        policy = None
-        if lineage is not None:
-            newest = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-            inherited = partial(self._history.inherited, unit)
-            policy = decide_policy(newest, [(document.source_commit, recorded)], inherited)
+        if lineage is None:
+            # The commits that a shallow clone lacks may declare Retain.
+            if self._kinds.tears_down(document):
+                raise self._missing_history_error(unit.name)
+            lineage = Lineage()
+
+        # A typo or an encrypted file would otherwise look like a removal.
+        unreadable = next(self._unreadable(document, lineage), None)
+        if unreadable is not None:
+            raise self._unreadable_error(unit.name, unreadable)
+
+        recorded = policy_of(document.resolved_spec)
+        newest = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
+        inherited = partial(self._history.inherited, unit)
+        policy = decide_policy(newest, [(document.source_commit, recorded)], inherited)
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
-        if policy is None and self._kinds.tears_down(document):
-            raise self._unknown_policy_error(unit.name, lineage)
-        return policy or recorded
+        if policy is not None:
+            return policy
+        # The newest declaration does not render, and may have been meant to say Retain.
+        if self._kinds.tears_down(document):
+            raise self._invalid_declaration_error(unit.name, lineage)
+        return recorded
 
     def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
         """Check the declarations that a reverted rename restored. Raises if one of them is unreadable."""
+        unit = document.unit
         for name in former_names(document):
-            unit = replace(document.unit, name=name)
-            lineage = self._history.lineage(unit, self._commit) or Lineage()
-            for commit, declaration in lineage.newest.items():
-                # A name that the recorded commit also declares belongs to another unit.
-                if declaration.name != name or self._recorded(replace(document, unit=unit)):
-                    continue
-                if self._history.merge_base(document.source_commit, commit) == commit:
-                    continue  # it precedes the rename
-                if found := self._now.unreadable(declaration.file, self._at(commit)):
-                    raise self._unreadable_error(document.unit.name, found)
+            for commit, declaration in self._restored_declarations(document, name):
+                unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
+                if unreadable is not None:
+                    raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
-            if found := next(self._now.filtered_declarations(unit.kind, name), None):
-                raise self._unreadable_error(document.unit.name, found)
+            filtered = next(self._files.filtered_declarations(unit.kind, name), None)
+            if filtered is not None:
+                raise self._unreadable_error(unit.name, filtered)
         return False
+
+    def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
+        """Yield the newest declarations of a former name that follow the rename, each with its commit."""
+        former = replace(document.unit, name=name)
+        lineage = self._history.lineage(former, self._commit) or Lineage()
+        for commit, declaration in lineage.newest.items():
+            # The search follows renames, so it also finds declarations under other names.
+            if declaration.name != name:
+                continue
+            # A name that the recorded commit also declares belongs to another unit.
+            if self._recorded_declaration(replace(document, unit=former)) is not None:
+                continue
+            # A Retain from before the rename may have been removed on purpose since.
+            precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
+            if not precedes_rename:
+                yield commit, declaration
 
     def _unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
-        unit = document.unit
-        project = self._now.project
         current = lineage.newest.get(self._commit)
-        if current is not None and current.selected:
-            yield from (skipped for skipped in project.unreadable() if _GROUP in skipped.kinds)
+        if current is None:
+            yield from self._hidden_declarations(document, lineage)
+        elif not current.selected:
+            yield from self._unreadable_former_file(document, current)
+        else:
+            yield from self._skipped_groups()
+            # The values of a group can only enable a unit through a template.
             if not current.templated:
                 return
-        if current is None:
-            yield from (skipped for skipped in project.unreadable(foreign=True) if self._matches(skipped, unit))
-            yield from self._unit_files(document, lineage)
-            yield from self._now.filtered_declarations(unit.kind, unit.name)
-        elif not current.selected and (recorded := self._recorded(document)) and recorded.file != current.file:
-            # The deselected document may be another environment's new unit.
-            yield from filter(None, [self._now.unreadable(recorded.file, self._at(document.source_commit))])
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
-                yield from self._group_files(self._at(commit))
+                yield from self._hidden_groups(self._files_at(commit))
 
-    def _recorded(self, document: DesiredUnit) -> Declaration | None:
-        """Return the unit's declaration in its recorded commit, if that is available."""
-        commit = document.source_commit
-        return self._history.selected(document.unit, commit) if self._history.has_commit(commit) else None
-
-    def _unit_files(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+    def _hidden_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
-        newest = lineage.newest
-        removals = lineage.removals
-        if not newest:
-            # The commit's history lacks the unit, as after a rollback or a force push.
-            recorded = document.source_commit
-            declaration = self._recorded(document)
-            if declaration is None:
-                yield from self._now.encoded_since(None, unit.kind, unit.name)
-                yield from (link for link in self._now.links if self._link_declares(link, unit) is not False)
-                return
-            is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
-            newest = {recorded: declaration}
-            removals = () if is_rollback else ((recorded, self._commit),)
-        for commit, declaration in newest.items():
-            if found := self._now.unreadable(declaration.file, self._at(commit)):
-                yield found
-        for commit, child in removals:
-            yield from self._destinations(unit, newest[commit], self._at(commit), self._at(child))
+        for skipped in self._files.project.unreadable(foreign=True):
+            if self._may_declare(skipped, unit):
+                yield skipped
+        if lineage.newest:
+            yield from self._hiding_files(unit, lineage)
+        else:
+            yield from self._hiding_files_without_history(document)
+        yield from self._files.filtered_declarations(unit.kind, unit.name)
 
-    def _destinations(
+    def _unreadable_former_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
+        """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
+        recorded = self._recorded_declaration(document)
+        if recorded is None or recorded.file == deselected.file:
+            return
+        # The deselected document may be another environment's new unit, while this one is still in its old file.
+        unreadable = self._files.unreadable(recorded.file, self._files_at(document.source_commit))
+        if unreadable is not None:
+            yield unreadable
+
+    def _recorded_declaration(self, document: DesiredUnit) -> Declaration | None:
+        """Return the unit's declaration in its recorded commit, if that is available."""
+        if not self._history.has_commit(document.source_commit):
+            return None
+        return self._history.selected(document.unit, document.source_commit)
+
+    def _hiding_files(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
+        for commit, declaration in lineage.newest.items():
+            unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
+            if unreadable is not None:
+                yield unreadable
+        for commit, removal in lineage.removals:
+            last = lineage.newest[commit]
+            before = self._files_at(commit)
+            yield from self._encoded_destinations(unit, last, before, self._files_at(removal))
+            yield from self._linked_destinations(unit, last, before)
+
+    def _hiding_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        """Like `_hiding_files`, for a commit whose history lacks the unit, as after a rollback or a force push."""
+        unit = document.unit
+        recorded = document.source_commit
+        declaration = self._recorded_declaration(document)
+        if declaration is None:
+            # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
+            yield from self._files.encoded_since(None, unit.kind, unit.name)
+            for link in self._files.links:
+                if self._link_declares(link, unit) is not False:
+                    yield link
+            return
+        # A rollback precedes the declaration, which therefore cannot have moved into one of the commit's files.
+        is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
+        removals = () if is_rollback else ((recorded, self._commit),)
+        yield from self._hiding_files(unit, Lineage({recorded: declaration}, removals))
+
+    def _encoded_destinations(
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
-        """Yield the unreadable files and links that the declaration may have moved into between two commits."""
-        now = self._now
-        deployed = self._deployed
+        """Yield the encoded files that may hold a declaration which disappeared between two commits."""
+        # Only a file that appeared or grew with the removal counts. Otherwise each new secret would stop a teardown.
         if any(after.encoded_since(before, unit.kind, last.name)):
             # Later commits may have renamed, decoded or deleted those files.
-            yield from now.encoded_since(before, unit.kind, last.name)
-        namesakes = now.namesakes(last.file)
-        if namesakes and deployed is not None and self._history.has_commit(deployed):
-            copies = now.encoded_since(self._at(deployed), unit.kind, last.name)
-            yield from (copy for copy in copies if copy.location.file in namesakes)
-        is_directory_gone = not any(now.listing.under(posixpath.dirname(last.file)))
-        for link in now.links:
-            path = link.location.file
+            yield from self._files.encoded_since(before, unit.kind, last.name)
+
+        # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
+        namesakes = self._files.namesakes(last.file)
+        if not namesakes:
+            return
+        if self._deployed is None or not self._history.has_commit(self._deployed):
+            return
+        for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
+            if encoded.location.file in namesakes:
+                yield encoded
+
+    def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the links that a declaration may have moved behind since `before`."""
+        for link in self._files.links:
             declares = self._link_declares(link, unit)
             if declares is None:
-                is_possible = path not in before.listing and (path.endswith(SUFFIXES) or is_directory_gone)
+                is_possible = self._may_replace_file(link, last.file, before)
             else:
-                has_changed = link.cause is Cause.SYMLINK or before.listing.find(path) != now.listing[path]
-                is_possible = declares and has_changed
+                is_possible = declares and self._may_have_changed(link, before)
             if is_possible:
                 yield link
 
-    def _group_files(self, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the files that may still declare a group which applied to the environment in `before`."""
-        now = self._now
-        labels = before.project.environments.get(self._environment.name, self._environment).labels
+    def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
+        """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
+        path = link.location.file
+        # An old submodule that CI does not check out would otherwise stop every teardown.
+        if path in before.listing:
+            return False
+        is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
+        return path.endswith(SUFFIXES) or is_directory_gone
+
+    def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
+        """Return whether the content behind a link may differ from that in `before`."""
+        # A submodule's entry names its commit, but a symlink's only names a path.
+        if link.cause is Cause.SYMLINK:
+            return True
+        path = link.location.file
+        return before.listing.find(path) != self._files.listing[path]
+
+    def _skipped_groups(self) -> Iterator[Unreadable]:
+        """Yield the documents that resemble a group, but that discovery skipped."""
+        for skipped in self._files.project.unreadable():
+            if _GROUP in skipped.kinds:
+                yield skipped
+
+    def _hidden_groups(self, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the files that may still declare a group which applied to the environment in `before`.
+
+        A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
+        """
+        environment = before.project.environments.get(self._environment.name, self._environment)
         for name, group in before.project.groups.items():
-            if name in now.project.groups or not group.match_labels.items() <= labels.items():
+            has_applied = group.match_labels.items() <= environment.labels.items()
+            if name in self._files.project.groups or not has_applied:
                 continue
-            yield from (each for each in now.project.unreadable() if _GROUP in each.kinds and name in each.names)
-            if found := now.unreadable(group.location.file, before):
-                yield found
-            yield from now.filtered_declarations(_GROUP, name)
+            for skipped in self._skipped_groups():
+                if name in skipped.names:
+                    yield skipped
+            unreadable = self._files.unreadable(group.location.file, before)
+            if unreadable is not None:
+                yield unreadable
+            yield from self._files.filtered_declarations(_GROUP, name)
+            # A unit's own commit can be much older, and every secret that was added since would count.
             if before.commit == self._deployed:
-                yield from now.encoded_since(before, _GROUP, name)
+                yield from self._files.encoded_since(before, _GROUP, name)
 
     def _link_declares(self, link: Unreadable, unit: UnitIdentity) -> bool | None:
-        documents = self._behind(link)
-        return None if documents is None else any(self._matches(document, unit) for document in documents)
+        """Return whether a document behind a link may declare the unit, or None if the content is unavailable."""
+        documents = self._documents_behind(link)
+        if documents is None:
+            return None
+        return any(self._may_declare(document, unit) for document in documents)
 
-    def _matches(self, found: Unreadable, unit: UnitIdentity) -> bool:
+    def _may_declare(self, found: Unreadable, unit: UnitIdentity) -> bool:
         return found.may_declare(unit.api_version, unit.kind, unit.name) and found.may_belong_to(self._environment)
 
     def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
@@ -233,22 +336,32 @@ class RemovalEvidence:
         message = f"{found.location}: unit {unit} of {environment} {relation}, but {found.problem}."
         return NylError(code, message, fix, environment=environment, unit=unit, location=found.location)
 
-    def _unknown_policy_error(self, unit: str, lineage: Lineage | None) -> NylError:
+    def _missing_history_error(self, unit: str) -> NylError:
         environment = self._environment.name
-        start = f"Cannot determine the deletionPolicy of unit {unit} of {environment}"
-        if lineage is None:
-            message = f"{start}: this shallow clone lacks the history of commit {self._commit[:12]}."
-            fix = f"run `git fetch --unshallow`, or {_DISABLE}"
-            return NylError(Code.SOURCE_MISSING, message, fix, environment=environment, unit=unit)
-        commit, file = next((commit, each.file) for commit, each in lineage.newest.items() if each.policy is None)
+        return NylError(
+            Code.SOURCE_MISSING,
+            f"{self._unknown_policy(unit)}: this shallow clone lacks the history of commit {self._commit[:12]}.",
+            f"run `git fetch --unshallow`, or {_DISABLE}",
+            environment=environment,
+            unit=unit,
+        )
+
+    def _invalid_declaration_error(self, unit: str, lineage: Lineage) -> NylError:
+        environment = self._environment.name
+        commit = next(commit for commit, declaration in lineage.newest.items() if declaration.policy is None)
+        file = lineage.newest[commit].file
+        problem = f"its newest declaration, {file} in commit {commit[:12]}, is invalid in this environment"
         return NylError(
             Code.DECLARATION_UNREADABLE,
-            f"{start}: its newest declaration, {file} in commit {commit[:12]}, is invalid in this environment.",
+            f"{self._unknown_policy(unit)}: {problem}.",
             f"{_DISABLE}, with labels that {environment} selects and the intended `deletionPolicy`",
             environment=environment,
             unit=unit,
             location=Location(file),
         )
+
+    def _unknown_policy(self, unit: str) -> str:
+        return f"Cannot determine the deletionPolicy of unit {unit} of {self._environment.name}"
 
 
 def check_decommission(
@@ -259,30 +372,26 @@ def check_decommission(
     Its branch's tip and the last reconciled commit also count, so an outdated checkout or an unmerged branch cannot
     remove Retain. Raises the errors of `deletion_policies`.
     """
-    record = ledger.snapshot.environment_record
     documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
     if not documents:
         return
     remote = SourceRemote(workspace)
-    deployed = record.source_commit if record else None
-    commit, is_allowed = _selected_commit(workspace, environment, ledger, override)
-    commits = [commit] if commit and remote.has_commit(commit) else []
-    if commits and is_allowed and not override:
-        commits += _followed_tips(remote, environment, ledger, commits[0])
-    if deployed and deployed != commit and remote.has_commit(deployed):
-        is_contained = is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits)
-        commits += [] if is_contained else [deployed]
-    decided = [deletion_policies(workspace, environment, each, documents, deployed) for each in commits]
-    retained = _retained_elsewhere(workspace, environment, commit, documents)
+    deployed = _deployed_commit(ledger)
+    source = _selected_source(workspace, environment, ledger, override)
+    commits = _decommission_commits(remote, environment, ledger, source, override)
+    declared = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
+    retained = _retained_elsewhere(workspace, environment, source.commit, documents)
     for document in documents:
-        found = {each[document.unit.name] for each in decided}
-        if document.unit.name in retained:
-            found.add(DeletionPolicy.RETAIN)
-        if not is_allowed:
+        unit = document.unit
+        assert unit.uid is not None
+        found = {policies[unit.name] for policies in declared}
+        # A commit that may not be deployed, such as an unmerged branch, cannot remove the recorded Retain.
+        if not source.is_allowed:
             found.add(policy_of(document.resolved_spec))
-        if found and document.unit.uid is not None:
-            policy = DeletionPolicy.RETAIN if DeletionPolicy.RETAIN in found else found.pop()
-            kinds.policies[document.unit.uid] = policy
+        if unit.name in retained or DeletionPolicy.RETAIN in found:
+            kinds.policies[unit.uid] = DeletionPolicy.RETAIN
+        elif found:
+            kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
     ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
 
@@ -293,14 +402,15 @@ def current_commits(workspace: Workspace, environment: Environment, ledger: Ledg
     promoted environment, because a freeze need not have been promoted.
     """
     remote = SourceRemote(workspace)
-    record = ledger.snapshot.environment_record
-    commit, is_allowed = _selected_commit(workspace, environment, ledger, None)
-    commits = [commit] if commit and remote.has_commit(commit) else []
-    if environment.source.promotion_path and workspace.head and workspace.head not in commits:
-        commits.append(workspace.head)
-    if commits and is_allowed:
+    source = _selected_source(workspace, environment, ledger, None)
+    commits = _available(remote, source.commit)
+    if environment.source.promotion_path:
+        head = workspace.head
+        if head and head not in commits:
+            commits.append(head)
+    if commits and source.is_allowed:
         return _followed_tips(remote, environment, ledger, commits[0]) or commits
-    return commits + ([record.source_commit] if record and remote.has_commit(record.source_commit) else [])
+    return commits + _available(remote, _deployed_commit(ledger))
 
 
 def deletion_policies(
@@ -327,6 +437,7 @@ def deletion_policies(
         try:
             policies[document.unit.name] = evidence.policy(document)
         except NylError as error:
+            # An error that names no unit, such as an unreachable remote, would only repeat for the others.
             if error.diagnostic.unit is None:
                 raise
             problems.add(error)
@@ -339,12 +450,15 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
     leaving = {}
     for name, document in ledger.recorded.items():
         is_declared = prepared.kinds.get(name) == (document.unit.api_version, document.unit.kind)
-        if is_declared or ledger.is_held(name) or not follows_source(document):
+        if is_declared or ledger.is_held(name):
+            continue
+        # The source no longer decides about a unit whose teardown is due, or that is retained for good.
+        if not follows_source(document):
             continue
         since = spared_since(document)
         if since is None:
             leaving[name] = document
-        elif forks and forks.removes(document, since):
+        elif forks is not None and forks.removes(document, since):
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
 
@@ -353,35 +467,52 @@ def _newest_policies(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
-    record = ledger.snapshot.environment_record
-    deployed = record.source_commit if record else None
     # A squash merge drops a Retain that only a branch's intermediate commits declare.
     commit = as_squashed(workspace, prepared.source)
-    policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed)
+    policies = deletion_policies(workspace, prepared.environment, commit, documents, _deployed_commit(ledger))
     retained = _retained_in_checkout(workspace, prepared.environment, _base_commit(prepared), documents)
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _merely_lacked(
+def _spare_since(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
 ) -> str | None:
-    """Return the last deployed commit that declared a leaving unit, if the unit must be spared."""
+    """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
+
+    A hotfix lacks every unit that was added after its branch point. Deploying it must not tear those down.
+    """
     name = document.unit.name
     observed = ledger.observed_of(name)
     stored = ledger.desired_of(name)
+    # It was spared before, and the source commit has removed it since.
     if stored is not None and is_tombstone(stored):
-        return None  # It was spared before, and the source commit has removed it since.
+        return None
+    # A retained unit is kept anyway, and one that never started has nothing to lose.
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
         return None
+
+    declared_at = document.source_commit
     record = ledger.snapshot.environment_record
-    recorded = document.source_commit
-    if record is not None and name in record.ownership and document.deletion is None:
+    if record is not None:
+        is_deleting = document.deletion is not None
+        # A run at this commit has decided, and deciding again would deepen a shallow clone.
+        if is_deleting and record.source_commit == prepared.source.commit:
+            return None
         # The unit's own commit is that of its last change, and may precede a removal that was reverted.
-        recorded = record.source_commit
-    elif record is not None and record.source_commit == prepared.source.commit and document.deletion is not None:
-        return None  # A run at this commit has decided, and deciding again would deepen a shallow clone.
-    floor = forward_only_commit({}, document, observed, kinds.driver_of(document.unit))
-    return recorded if forks.keeps(document, recorded, is_forward_only=floor is not None) else None
+        if not is_deleting and name in record.ownership:
+            declared_at = record.source_commit
+
+    driver = kinds.driver_of(document.unit)
+    is_forward_only = forward_only_commit({}, document, observed, driver) is not None
+    if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
+        return declared_at
+    return None
+
+
+def _deployed_commit(ledger: Ledger) -> str | None:
+    """Return the environment's last reconciled commit."""
+    record = ledger.snapshot.environment_record
+    return record.source_commit if record else None
 
 
 def _base_commit(prepared: PreparedEnvironment) -> str | None:
@@ -396,11 +527,18 @@ def _declared_in_checkout(
     """Return the leaving units that HEAD enables, if the source commit does not contain HEAD."""
     head = workspace.head
     source = _base_commit(prepared)
-    if head is None or source is None or head == source or is_known_ancestor(workspace.repository, head, source):
+    if head is None or source is None:
+        return frozenset()
+    # An outdated checkout still declares the units that the source commit removed on purpose.
+    if head == source or is_known_ancestor(workspace.repository, head, source):
         return frozenset()
     history = DeclarationHistory(workspace, prepared.environment)
-    found = (history.selected(each.unit, head) for each in documents)
-    return frozenset(each.name for each in found if each and each.enabled)
+    enabled = set()
+    for document in documents:
+        declaration = history.selected(document.unit, head)
+        if declaration is not None and declaration.enabled:
+            enabled.add(declaration.name)
+    return frozenset(enabled)
 
 
 def _retained_in_checkout(
@@ -416,10 +554,13 @@ def _retained_in_checkout(
     history = DeclarationHistory(workspace, environment)
     for document in documents:
         lineage = history.lineage(document.unit, head) or Lineage()
-        retaining = (commit for commit, each in lineage.newest.items() if each.policy is DeletionPolicy.RETAIN)
-        # An outdated checkout may still have a Retain that the source commit's history removed on purpose.
-        if any(source is None or not history.inherited(document.unit, commit, source) for commit in retaining):
-            yield document.unit.name
+        for commit, declaration in lineage.newest.items():
+            if declaration.policy is not DeletionPolicy.RETAIN:
+                continue
+            # An outdated checkout may still have a Retain that the source commit's history removed on purpose.
+            if source is None or not history.inherited(document.unit, commit, source):
+                yield document.unit.name
+                break
 
 
 def _retained_elsewhere(
@@ -440,6 +581,34 @@ def _retained_elsewhere(
     return retained
 
 
+def _decommission_commits(
+    remote: SourceRemote, environment: Environment, ledger: Ledger, source: _SelectedSource, override: str | None
+) -> list[str]:
+    """Return the commits in which a Retain stops `nyl teardown --all`."""
+    commits = _available(remote, source.commit)
+    # An outdated checkout lacks a Retain that was merged since, but --source asks for exactly one commit.
+    follows_branch = source.is_allowed and not override
+    if commits and follows_branch:
+        commits += _followed_tips(remote, environment, ledger, commits[0])
+
+    deployed = _deployed_commit(ledger)
+    if not deployed or deployed == source.commit:
+        return commits
+    if not remote.has_commit(deployed):
+        return commits
+    # Only an allowed commit that contains the deployed one can have removed its Retain on purpose.
+    if source.is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
+        return commits
+    return [*commits, deployed]
+
+
+def _available(remote: SourceRemote, commit: str | None) -> list[str]:
+    """Return a list with the commit, or an empty one if it can no longer be fetched, as after a force push."""
+    if commit and remote.has_commit(commit):
+        return [commit]
+    return []
+
+
 def _followed_tips(remote: SourceRemote, environment: Environment, ledger: Ledger, commit: str) -> list[str]:
     """Return the tips that are ahead of the source commit, if the environment follows a protected branch."""
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
@@ -448,18 +617,26 @@ def _followed_tips(remote: SourceRemote, environment: Environment, ledger: Ledge
     return list(newer_tips(remote, environment, commit, ledger.snapshot.lease_commit))
 
 
-def _selected_commit(
+def _selected_source(
     workspace: Workspace, environment: Environment, ledger: Ledger, override: str | None
-) -> tuple[str | None, bool]:
-    """Return the environment's source commit, if it still has one, and whether a reconcile may run from it."""
-    if override is None and environment.source.promotion_path is not None:
-        promotion = ledger.snapshot.promotions.get(environment.source.promotion_path)
-        return promotion.source_commit if promotion else None, True
+) -> _SelectedSource:
+    """Select the source commit as a reconcile does. A teardown still needs an answer where a reconcile would fail."""
+    promotion_path = environment.source.promotion_path
+    if override is None and promotion_path is not None:
+        promotion = ledger.snapshot.promotions.get(promotion_path)
+        return _SelectedSource(promotion.source_commit if promotion else None, is_allowed=True)
     try:
         commit = decide_source(workspace, environment, override).commit
         confirm_reachable(workspace, environment)
     except NylError as error:
+        # An environment can be torn down after its branch was deleted, or from a branch that it may not run.
         if error.diagnostic.code not in (Code.SOURCE_MISSING, Code.SOURCE_UNREACHABLE):
             raise
-        return override or (None if environment.source.revision else workspace.head), False
-    return commit, True
+    else:
+        return _SelectedSource(commit, is_allowed=True)
+    if override:
+        return _SelectedSource(override, is_allowed=False)
+    # The checkout says nothing about an environment that names its own revision.
+    if environment.source.revision:
+        return _SelectedSource(None, is_allowed=False)
+    return _SelectedSource(workspace.head, is_allowed=False)
