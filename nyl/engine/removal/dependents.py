@@ -14,16 +14,17 @@ from nyl.core.sentences import Sentence, command
 from nyl.engine.model.references import Dependent, cycle_of, dependents_of
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_names import RecordedNames
-from nyl.engine.prepare.states import ReadState, States
+from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import is_terraform, uses_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import last_success, may_exist, producers_of
 from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.repository import is_own_url
+from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.project.units import DEPENDENCY_DIRECTORIES, DeletionPolicy, UnitAddress, qualified_directory
-from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot
 
 _SOURCE = "/source"
@@ -38,6 +39,7 @@ class LeavingGraph:
     def __init__(self, needs: Needs, leaving: Set[str]) -> None:
         self.leaving = set(leaving)
         self.consumers = dependents_of(needs)
+        # `waits_for` only reads the needs to find cycles, so a graph without one skips that search.
         self._cyclic_needs = needs if cycle_of(needs) else {}
         self._awaited: dict[str, set[str]] = {}
         self._waiters: dict[str, set[str]] = {}
@@ -53,12 +55,21 @@ class LeavingGraph:
     def complete(self, unit: str, *, removed: bool) -> list[str]:
         """Record that a unit was removed or retained, and return the units that waited only for it."""
         self.leaving.discard(unit)
+        # A retained unit still connects its consumers to its producers.
         if removed:
             self.consumers[unit] = set()
         waiters = sorted(self._waiters.pop(unit, ()))
         for waiter in waiters:
             self._awaited[waiter].discard(unit)
         return [waiter for waiter in waiters if not self._awaited[waiter]]
+
+
+class _ProjectStates(Struct, frozen=True):
+    """The states of a project, from one fetch."""
+
+    declared: Mapping[str, StateSnapshot | NylError] = {}
+    """The state of each initialized environment, or the error that reading it raised."""
+    previews: Sequence[StateSnapshot] = ()
 
 
 class ForeignDependents(Struct, dict=True):
@@ -77,19 +88,19 @@ class ForeignDependents(Struct, dict=True):
         a preview, because anyone's open pull request could otherwise stop a deployment.
         """
         found: list[Dependent] = []
-        for name, state in self._read.items():
+        for name, state in self._fetched.declared.items():
             if name == self.environment:
                 continue
             if isinstance(state, NylError):
                 reason = state.diagnostic.message.rstrip(".")
                 found.append(Dependent(None, name, reason))
             else:
-                found += [Dependent(user, name) for user in self._users(state[1], unit)]
+                found += [Dependent(user, name) for user in self._users(state, unit)]
         return with_readers(found, self._declared_readers(unit))
 
     def previews(self, unit: str) -> tuple[str, ...]:
         """Return the previews that may use a unit."""
-        return tuple(preview.environment for preview in self._states[1] if self._users(preview, unit))
+        return tuple(preview.environment for preview in self._fetched.previews if self._users(preview, unit))
 
     @property
     def is_disposable(self) -> bool:
@@ -100,10 +111,10 @@ class ForeignDependents(Struct, dict=True):
         """Return whether a dependent in another environment is still selected there, or is retained."""
         if user.environment is None or user.unit is None:
             return False
-        state = self._read.get(user.environment)
-        if not isinstance(state, tuple):
+        state = self._fetched.declared.get(user.environment)
+        if not isinstance(state, StateSnapshot):
             return False
-        document = state[1].desired.get(user.unit)
+        document = state.desired.get(user.unit)
         if document is not None and policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
             return True
         selected = self.states.workspace.worktree.selected(self.environments[user.environment])
@@ -116,15 +127,21 @@ class ForeignDependents(Struct, dict=True):
         for used in producers_of(document, observed):
             if used.environment is None or used.environment == self.environment:
                 continue
-            if isinstance(self._read.get(used.environment), NylError):
+            # A producer whose state cannot be read may still exist.
+            if isinstance(self._fetched.declared.get(used.environment), NylError):
                 found.append(f"{used.environment}/{used.unit}")
-            for environment, names in self._names.items():
-                if environment == self.environment:
-                    continue
-                for unit in sorted(names.used_as(used, commits)):
-                    if _may_be_torn_down(names.state.desired.get(unit)):
-                        found.append(f"{environment}/{unit}")
+            found += self._recorded_producers(used, commits)
         return tuple(dict.fromkeys(found))
+
+    def _recorded_producers(self, used: Producer, commits: Set[str]) -> Iterator[str]:
+        """Yield the addresses under which other environments record a producer that they may tear down."""
+        # The producer may have been renamed or moved since, so every environment is searched.
+        for environment, names in self._names.items():
+            if environment == self.environment:
+                continue
+            for unit in sorted(names.used_as(used, commits)):
+                if _may_be_torn_down(names.state.desired.get(unit)):
+                    yield f"{environment}/{unit}"
 
     def _users(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
         return _references_to(state, self.environment, unit, names=self._names.get(self.environment))
@@ -135,11 +152,12 @@ class ForeignDependents(Struct, dict=True):
         own = self._names.get(self.environment)
         document = own.state.desired.get(unit) if own else None
         commit = workspace.updated_merge or workspace.head
-        if document is None or commit is None or _directory_of(document) is None:
+        if document is None or commit is None:
+            return
+        if _directory_of(document) is None:
             return
         project = workspace.partial_project_at(commit)
-        others = [each for name, each in sorted(project.declared.items()) if name != self.environment]
-        others = [each for each in others if uses_terragrunt(project.render_adding(each, Problems()))]
+        others = self._others_with_terragrunt(project)
         if not others:
             return
         from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
@@ -148,43 +166,65 @@ class ForeignDependents(Struct, dict=True):
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
-                # The state tells whether a unit with an edge still exists, as for a written entry.
+                # A reader with a derived dependency records it like a `dependsOn`, so its state decides.
                 if UnitAddress(unit, self.environment) not in reader.derived:
                     yield Dependent(reader.name, other.name, directory=directory)
 
+    def _others_with_terragrunt(self, project: Project) -> list[Environment]:
+        found = []
+        for name, environment in sorted(project.declared.items()):
+            if name == self.environment:
+                continue
+            if uses_terragrunt(project.render_adding(environment, Problems())):
+                found.append(environment)
+        return found
+
     @cached_property
     def _names(self) -> Mapping[str, RecordedNames]:
-        readable = {name: state[1] for name, state in self._read.items() if not isinstance(state, NylError)}
-        return {name: RecordedNames(state, self.states.workspace) for name, state in readable.items()}
-
-    @property
-    def _read(self) -> Mapping[str, ReadState | NylError]:
-        return self._states[0]
+        """The current and former unit names of each environment whose state is readable."""
+        names = {}
+        for environment, state in self._fetched.declared.items():
+            if not isinstance(state, NylError):
+                names[environment] = RecordedNames(state, self.states.workspace)
+        return names
 
     @cached_property
-    def _states(self) -> tuple[Mapping[str, ReadState | NylError], Sequence[StateSnapshot]]:
-        """The declared environments and the previews, from one fetch."""
+    def _fetched(self) -> _ProjectStates:
         declared = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
         has_templates = self.states.workspace.worktree.has_templates
-        if self.is_disposable or (len(declared) < 2 and not has_templates):
-            return {}, []
+        is_alone = len(declared) < 2 and not has_templates
+        if self.is_disposable or is_alone:
+            return _ProjectStates()
         if not self.is_preview:
             # Another environment may have deployed a consumer since the last fetch.
             self.states.invalidate()
         self.states.batch_all()
+
+        previews: Sequence[StateSnapshot] = ()
         # Previews outlive their template, so they are also read whenever that takes no further fetch.
-        is_fetched = not self.is_preview and any(each.state.repository is None for each in declared)
-        previews = self.states.readable_previews() if has_templates or is_fetched else []
-        return self.states.read_all(declared), previews
+        fetches_previews = not self.is_preview and any(each.state.repository is None for each in declared)
+        if has_templates or fetches_previews:
+            previews = self.states.readable_previews()
+
+        snapshots: dict[str, StateSnapshot | NylError] = {}
+        for name, result in self.states.read_all(declared).items():
+            if isinstance(result, NylError):
+                snapshots[name] = result
+            else:
+                _store, snapshot = result
+                snapshots[name] = snapshot
+        return _ProjectStates(snapshots, previews)
 
 
 def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
     """Return the recorded units that each unit may use, through references, `dependsOn` or their directories."""
     needs = {}
     for name, document in desired.items():
-        own = (None, document.unit.environment)
-        used = {each.unit for each in producers_of(document, observed.get(name)) if each.environment in own}
-        if directories := _used_directories(document, observed.get(name)):
+        local = (None, document.unit.environment)
+        producers = producers_of(document, observed.get(name))
+        used = {producer.unit for producer in producers if producer.environment in local}
+        directories = _used_directories(document, observed.get(name))
+        if directories:
             used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
         needs[name] = frozenset(need for need in used if need in desired and need != name)
     return needs
@@ -201,7 +241,8 @@ def declared_readers(workspace: Workspace, prepared: PreparedEnvironment, docume
 
 def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tuple[Dependent, ...]:
     """Combine recorded dependents with declared ones, which replace them."""
-    return tuple({str(each): each for each in (*users, *readers)}.values())
+    by_address = {str(each): each for each in (*users, *readers)}
+    return tuple(by_address.values())
 
 
 def ledger_needs(ledger: Ledger) -> Needs:
@@ -209,7 +250,8 @@ def ledger_needs(ledger: Ledger) -> Needs:
     recorded = ledger.recorded
     observed = {}
     for name in recorded:
-        if document := ledger.observed_of(name):
+        document = ledger.observed_of(name)
+        if document is not None:
             observed[name] = document
     return recorded_needs(recorded, observed)
 
@@ -217,7 +259,9 @@ def ledger_needs(ledger: Ledger) -> Needs:
 def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str]) -> Needs:
     """Return `ledger_needs`, in which the `declared` producers of a remaining unit replace its recorded ones."""
     needs = dict(ledger_needs(ledger))
-    for name in (declared.keys() & needs.keys()) - leaving:
+    # A leaving unit is not deployed again, so it keeps using the producers that it recorded.
+    remaining = needs.keys() - leaving
+    for name in declared.keys() & remaining:
         needs[name] = frozenset(need for need in declared[name] if need in needs)
     return needs
 
@@ -232,7 +276,8 @@ def waits_for(unit: str, needs: Needs, consumers: Mapping[str, Set[str]], leavin
     seen = {unit}
     pending = [unit]
     while pending:
-        users = consumers.get(pending.pop(), frozenset[str]()) - seen
+        producer = pending.pop()
+        users = consumers.get(producer, frozenset[str]()) - seen
         seen |= users
         found |= users & leaving
         pending += users - leaving
@@ -248,7 +293,9 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
     order = list[str]()
     candidates = set(needs)
     while remaining:
-        free = sorted(name for name in candidates & remaining if not consumers[name]) or [min(remaining)]
+        free = sorted(name for name in candidates & remaining if not consumers[name])
+        if not free:
+            free = [min(remaining)]
         order += free
         remaining.difference_update(free)
         candidates = {need for name in free for need in needs[name]}
@@ -262,7 +309,10 @@ def spared_units(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[st
     """Return the direct and indirect producers in `protects`, each with the retained units that it is spared for."""
     spared: dict[str, tuple[str, ...]] = {}
     for unit, producers in sorted(protects.items()):
-        for name in set(producers).union(*(_reachable(producer, needs) for producer in producers)):
+        used = set(producers)
+        for producer in producers:
+            used |= _reachable(producer, needs)
+        for name in used:
             spared[name] = (*spared.get(name, ()), unit)
     return spared
 
@@ -274,7 +324,8 @@ def are_local(users: Iterable[Dependent]) -> bool:
 
 def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
     """Return the fix for a teardown that tombstones or other environments block."""
-    if reader := next((user for user in users if user.directory is not None), None):
+    reader = next((user for user in users if user.directory is not None), None)
+    if reader is not None:
         edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
         return f"restore the unit {unit}, or {edit}"
     if are_local(users):
@@ -335,6 +386,7 @@ def _references_to(
             if names is None:
                 is_used = (used.environment, used.unit) == (environment, unit)
             else:
+                # The consumer may know the unit by a name that it had before a rename or a move.
                 is_used = unit in names.used_as(used, commits)
             if is_used:
                 found.add(document.unit.name)
@@ -355,22 +407,30 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
     if directory is None:
         return None
     source = document.inputs.sources[_SOURCE]
+    # The same path in another repository is another directory.
     if source.repository is not None and not is_own_url(workspace.repository, source.repository):
         return directory
-    return workspace.content(commit).source_tree(workspace.objects, workspace.cache).resolve(source.path).path
+    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+    return tree.resolve(source.path).path
 
 
 def _used_directories(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
     """Return the `DEPENDENCY_DIRECTORIES` of a unit's newest version and of its last success."""
     if not may_exist(document, observed):
         return set()
-    versions = (document, last_success(document, observed) or document)
-    return {directory for each in versions for directory in each.spec.get(DEPENDENCY_DIRECTORIES, ())}
+    directories = set()
+    for version in _deployed_versions(document, observed):
+        directories.update(version.spec.get(DEPENDENCY_DIRECTORIES, ()))
+    return directories
 
 
 def _deployed_commits(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the commits of a unit's newest version and of its last success."""
-    return {document.source_commit, (last_success(document, observed) or document).source_commit}
+    return {version.source_commit for version in _deployed_versions(document, observed)}
+
+
+def _deployed_versions(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[DesiredUnit, ...]:
+    """Return a unit's newest version and its last success. After a failed change, resources of both may exist."""
+    return document, last_success(document, observed) or document
 
 
 def _possible_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, ObservedUnit | None]]:
@@ -379,6 +439,12 @@ def _possible_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, Observe
         yield document, state.observed.get(name)
     for run in state.runs.values():
         for name, document in run.desired.items():
+            # A run that tears a unit down gives it no new producer.
+            if document.deletion is not None:
+                continue
             checkpoint = run.checkpoints.get(name)
-            if document.deletion is None:
-                yield document, checkpoint.observed if checkpoint else state.observed.get(name)
+            if checkpoint is None:
+                # The unit may have created resources before the run was killed.
+                yield document, state.observed.get(name)
+            else:
+                yield document, checkpoint.observed

@@ -6,7 +6,7 @@ this module reads the candidates from the source. For all kinds, a new unit with
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from functools import cache, cached_property
 from itertools import chain
 from typing import Any
@@ -55,9 +55,11 @@ class TwinSearch:
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
+            if document.unit.kind != SCRIPT_KIND:
+                continue
             # A requested teardown overrides the guess, and a script that never started has nothing to delete.
             is_undecided = follows_source(document) and may_exist(document, observed)
-            if document.unit.kind == SCRIPT_KIND and is_undecided and not self._is_kept(document):
+            if is_undecided and not self._is_kept(document):
                 yield document
 
     def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
@@ -65,6 +67,7 @@ class TwinSearch:
         for twin in chain(self._known(document), self._remaining(document)):
             if not _is_separate(document, twin.unit):
                 yield twin
+        # A script that is still declared, as under `nyl teardown --all`, was not renamed.
         if document.unit.name not in self._scripts_of(self._environment):
             yield from self._entering(document)
 
@@ -78,19 +81,25 @@ class TwinSearch:
         return twin.unit.deletion_policy is DeletionPolicy.RETAIN
 
     def _known(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        address = document.twin or (document.deletion.successor if document.deletion else None)
+        """Yield the twin that an earlier run recorded, under its current name. It no longer looks new to this run."""
+        address = document.twin
+        if not address and document.deletion is not None:
+            address = document.deletion.successor
         if address is None:
             return
         environment, _, name = address.rpartition("/")
         for unit in self._scripts_of(environment or self._environment).values():
             if name in (unit.name, *unit.former_names):
-                yield LookAlike(unit, True, environment or None)
+                yield LookAlike(unit, shares_resources=True, environment=environment or None)
+        # A twin that is no longer declared keeps its resources while it is held or retained.
         if not environment and name in self._recorded:
             yield from self._if_remaining(self._recorded[name], document)
 
     def _remaining(self, document: DesiredUnit) -> Iterator[LookAlike]:
+        """Yield the remaining scripts that have the same teardown inputs and returned the same outputs."""
         name = document.unit.name
         result = result_of(document, self._ledger.observed_of(name))
+        # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
         if not result:
             return
         for other in self._by_result.get(result, ()):
@@ -99,11 +108,14 @@ class TwinSearch:
 
     @cached_property
     def _by_result(self) -> Mapping[str | None, list[str]]:
+        """The names of the recorded scripts, by their `result_of`."""
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
+            if document.unit.kind != SCRIPT_KIND:
+                continue
             observed = self._ledger.observed_of(name)
-            if document.unit.kind == SCRIPT_KIND:
-                found.setdefault(result_of(for_teardown(document, observed), observed), []).append(name)
+            result = result_of(for_teardown(document, observed), observed)
+            found.setdefault(result, []).append(name)
         return found
 
     @cached_property
@@ -114,37 +126,49 @@ class TwinSearch:
         return spared_units(needs, keeping).keys()
 
     def _protects_producers(self, document: DesiredUnit) -> bool:
-        is_retained = policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN
-        has_resources = document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
-        return is_retained or has_resources or self._ledger.is_held(document.unit.name)
+        if self._ledger.is_held(document.unit.name):
+            return True
+        if policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
+            return True
+        # A tombstone without a teardown keeps only its receipt.
+        return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _if_remaining(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a recorded unit that is declared, held or retained, or that is spared while `leaving` is not."""
         name = document.unit.name
         driver = self._workspace.recorded_driver(document.unit)
+        # If a retained unit uses only one of two copies, tearing down the other would delete the resource it needs.
         is_spared = name in self._spared and leaving.unit.name not in self._spared
         declared = self._scripts_of(self._environment).get(name)
-        if declared:
-            yield LookAlike(declared, True)
+        if declared is not None:
+            yield LookAlike(declared, shares_resources=True)
             return
-        if not (driver and document.unit.uid):
+        if driver is None or not document.unit.uid:
             return
-        if is_spared or self._ledger.is_held(name) or self._is_kept(document):
-            yield LookAlike(as_checked(document, driver, self._workspace).rendered, True)
+        is_protected = is_spared or self._ledger.is_held(name)
+        if is_protected or self._is_kept(document):
+            checked = as_checked(document, driver, self._workspace)
+            yield LookAlike(checked.rendered, shares_resources=True)
 
     def _entering(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        own = self._environment
-        baselines = self._baselines()
-        declared = self._units(self._commit, own).keys()
-        # Nothing has entered another environment since a run of this commit, so those need not be rendered.
-        others: list[str] = []
-        if baselines != [self._commit]:
-            others = sorted(self._workspace.partial_project_at(self._commit).environments.keys() - {own})
-        for environment in (own, *others):
+        """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
+        declared = self._units(self._commit, self._environment).keys()
+        for environment in (self._environment, *self._other_environments()):
+            foreign = None if environment == self._environment else environment
             for unit in self._scripts_of(environment).values():
-                is_equal = has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared)
-                if is_equal and (have_claims(document.spec, unit.spec) or self._enters(unit, environment, document)):
-                    yield LookAlike(unit, True, None if environment == own else environment)
+                if not has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared):
+                    continue
+                # A shared claim is proof. Equal text is not, because unrelated scripts may always have shared it.
+                if have_claims(document.spec, unit.spec) or self._enters(unit, environment, document):
+                    yield LookAlike(unit, shares_resources=True, environment=foreign)
+
+    def _other_environments(self) -> list[str]:
+        """Return the other environments that a script may have entered since the last run."""
+        # Nothing has entered another environment since a run of this commit, so those need not be rendered.
+        if self._baselines() == [self._commit]:
+            return []
+        project = self._workspace.partial_project_at(self._commit)
+        return sorted(project.environments.keys() - {self._environment})
 
     def _enters(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit's teardown has become equal since the leaving unit's environment was last recorded."""
@@ -160,13 +184,16 @@ class TwinSearch:
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
         """Yield the spec that a unit would be torn down with, or else its declarations at the last recorded commits."""
-        recorded = self._recorded.get(unit.name) if environment == self._environment else None
-        if recorded is not None and recorded.unit.uid is not None:
-            yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
-            return
+        if environment == self._environment:
+            recorded = self._recorded.get(unit.name)
+            if recorded is not None and recorded.unit.uid is not None:
+                yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
+                return
         for commit in filter(self._has_commit, self._baselines()):
             units = self._units(commit, environment)
-            yield from (units[name].spec for name in (unit.name, *unit.former_names) if name in units)
+            for name in (unit.name, *unit.former_names):
+                if name in units:
+                    yield units[name].spec
 
     def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit was not declared at a commit that the leaving unit's environment last recorded."""
@@ -174,20 +201,30 @@ class TwinSearch:
         record = self._ledger.snapshot.environment_record
         commits = self._baselines()
         if record is not None and environment == self._environment:
+            # The record lists the environment's units, so its commit need not be rendered.
             if names.isdisjoint(record.ownership):
                 return True
             commits.remove(record.source_commit)
             # Earlier releases recorded no twin for a unit that left while it was held, or in a run with --unit.
             if leaving.deletion is None and leaving.unit.name not in record.ownership:
                 commits.append(leaving.source_commit)
-        return any(not self._has_commit(each) or names.isdisjoint(self._units(each, environment)) for each in commits)
+        for commit in commits:
+            # After a force push, nothing shows that the unit was there before.
+            if not self._has_commit(commit):
+                return True
+            if names.isdisjoint(self._units(commit, environment)):
+                return True
+        return False
 
     def _baselines(self) -> list[str]:
         """Return the commits of the last transition and of the dead runs since."""
+        commits = []
         record = self._ledger.snapshot.environment_record
-        dead = self._ledger.takeover.runs.values()
-        recorded = [record.source_commit] if record else []
-        return list(dict.fromkeys((*recorded, *(ref.record.source_commit for ref in dead))))
+        if record is not None:
+            commits.append(record.source_commit)
+        for run in self._ledger.takeover.runs.values():
+            commits.append(run.record.source_commit)
+        return list(dict.fromkeys(commits))
 
     def _is_kept(self, document: DesiredUnit) -> bool:
         return self._kinds.leaving_effect(document) is not LeavingEffect.TEARDOWN
@@ -199,7 +236,97 @@ class TwinSearch:
     def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
         project = self._workspace.partial_project_at(commit)
         environment = project.environments.get(name)
-        return project.render_adding(environment, Problems()).units if environment else {}
+        if environment is None:
+            return {}
+        return project.render_adding(environment, Problems()).units
+
+
+class _LookAlikeSearch:
+    """Compares the specs of an environment's leaving units with those of its declared units."""
+
+    def __init__(
+        self, units: Mapping[str, CheckedUnit], state: StateSnapshot, leaving: Set[str], history: NamesInHistory | None
+    ) -> None:
+        self._units = units
+        self._state = state
+        self._history = history
+        succeeded = {name for name, observed in state.observed.items() if observed.receipt}
+        self._new = units.keys() - succeeded
+        self._new_or_leaving = self._new | leaving
+        record = state.environment_record
+        self._owned = set(record.ownership if record else ())
+        self._by_any_name: dict[str, RenderedUnit] = {}
+        for unit in units.values():
+            for name in (unit.name, *unit.rendered.former_names):
+                self._by_any_name[name] = unit.rendered
+        self._declared_spec = cache(self._comparable_spec_of)
+
+    def best_match(self, name: str) -> LookAlike | None:
+        """Return the declared unit that most probably replaces a leaving one."""
+        leaving = self._state.desired[name]
+        successor = self._known_successor(leaving)
+        if successor is not None:
+            return LookAlike(successor, shares_resources=True)
+        candidates = self._candidates(name, leaving)
+        if not candidates:
+            return None
+        renamed = self._possibly_renamed(leaving, candidates)
+        if renamed is not None:
+            return LookAlike(renamed, shares_resources=True)
+        return self._most_similar(leaving, candidates)
+
+    def _known_successor(self, leaving: DesiredUnit) -> RenderedUnit | None:
+        """Return the recorded successor while it is declared. It may have run since, and then no longer looks new."""
+        name = _recorded_successor(leaving, self._units)
+        if name is None:
+            return None
+        successor = self._by_any_name.get(name)
+        if successor is None or _is_separate(leaving, successor):
+            return None
+        return successor
+
+    def _candidates(self, name: str, leaving: DesiredUnit) -> list[RenderedUnit]:
+        """Return the new units of the same kind, unless their claims show that they are separate."""
+        names: Set[str] = self._new
+        # After a --unit run or a hold, the successor may have run before the deletion was recorded.
+        if leaving.deletion is None and name not in self._owned:
+            names = self._units.keys()
+        kind = (leaving.unit.api_version, leaving.unit.kind)
+        candidates = []
+        for other in sorted(names):
+            unit = self._units[other].rendered
+            if (unit.api_version, unit.kind) == kind and not _is_separate(leaving, unit):
+                candidates.append(unit)
+        return candidates
+
+    def _possibly_renamed(self, leaving: DesiredUnit, candidates: Iterable[RenderedUnit]) -> RenderedUnit | None:
+        """Return a candidate whose `movedFrom` matches no record, unless the history is available.
+
+        After two renames that the environment skipped, `movedFrom` names only the intermediate unit. Without the
+        history, nothing shows whether that chain starts at the leaving unit.
+        """
+        unmatched = [unit for unit in candidates if unit.former_names and unit.name not in self._state.desired]
+        if not unmatched:
+            return None
+        if self._history is not None and self._history(leaving) is not None:
+            return None
+        return unmatched[0]
+
+    def _most_similar(self, leaving: DesiredUnit, candidates: Sequence[RenderedUnit]) -> LookAlike | None:
+        """Return the first candidate that shares the leaving unit's resources, or else the first similar one."""
+        # The candidates have the leaving unit's kind, and therefore its driver.
+        driver = self._units[candidates[0].name].driver
+        before = _comparable(leaving.spec, driver, self._new_or_leaving)
+        matches = []
+        for candidate in candidates:
+            match = _compare(before, self._declared_spec(candidate.name), candidate)
+            if match is not None:
+                matches.append(match)
+        return max(matches, key=lambda match: match.shares_resources, default=None)
+
+    def _comparable_spec_of(self, name: str) -> Data:
+        unit = self._units[name]
+        return _comparable(unit.rendered.spec, unit.driver, self._new_or_leaving)
 
 
 def record_twins(
@@ -215,7 +342,8 @@ def record_twins(
     search = TwinSearch(workspace, ledger, RecordedKinds(workspace.recorded_driver), prepared.source.commit)
     twins = {}
     for script in search.scripts(leaving):
-        if twin := next(search.twins(script), None):
+        twin = next(search.twins(script), None)
+        if twin is not None:
             twins[script.unit.name] = twin
     ledger.look_alikes = _find_look_alikes(prepared.units, ledger.snapshot, history) | twins
     for name, document in recorded.items():
@@ -232,7 +360,9 @@ def surviving_twins(
     for commit in commits:
         search = TwinSearch(workspace, ledger, kinds, commit)
         for document in search.scripts(ledger.recorded):
-            if twin := next(filter(search.survives_decommission, search.twins(document)), None):
+            surviving = filter(search.survives_decommission, search.twins(document))
+            twin = next(surviving, None)
+            if twin is not None:
                 found[document.unit.name] = twin
     return found
 
@@ -244,7 +374,9 @@ def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
 
 def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
     """Add to a fix how to avoid the guess about two scripts."""
-    if leaving.unit.kind != SCRIPT_KIND or (twin is not None and not is_guess(leaving, twin)):
+    if leaving.unit.kind != SCRIPT_KIND:
+        return fix
+    if twin is not None and not is_guess(leaving, twin):
         return fix
     return Sentence(fix, "; from now on, `spec.claims` in each Command settles which resources it manages")
 
@@ -294,39 +426,21 @@ def _find_look_alikes(
     units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None = None
 ) -> dict[str, LookAlike]:
     """Return the best match of each leaving unit that has one."""
-    leaving = {
-        name: doc
-        for name, doc in state.desired.items()
-        if name not in units and doc.unit.uid and doc.lifecycle is not LifecycleState.RETAINED
-    }
+    leaving = []
+    for name, document in state.desired.items():
+        if name in units:
+            continue
+        # Neither a tombstone nor a unit without an incarnation is torn down.
+        if document.unit.uid and document.lifecycle is not LifecycleState.RETAINED:
+            leaving.append(name)
     if not leaving:
         return {}
-    new = units.keys() - {name for name, observed in state.observed.items() if observed.receipt}
-    changed = new | leaving.keys()
-    ownership = set(state.environment_record.ownership if state.environment_record else ())
-    declared = {alias: unit.rendered for unit in units.values() for alias in (unit.name, *unit.rendered.former_names)}
-    spec_of = cache(lambda name: _comparable(units[name].rendered.spec, units[name].driver, changed))
+    search = _LookAlikeSearch(units, state, set(leaving), history)
     found = {}
-    for name, document in leaving.items():
-        successor = _recorded_successor(document, units)
-        if successor is not None and successor in declared and not _is_separate(document, declared[successor]):
-            found[name] = LookAlike(declared[successor], True)
-            continue
-        # After a --unit run or a hold, the successor may have run before the deletion was recorded.
-        candidates = units.keys() if document.deletion is None and name not in ownership else new
-        others = _possible_successors(document, [units[other].rendered for other in sorted(candidates)])
-        if not others:
-            continue
-        # Without the history, a `movedFrom` that matches no record may be the end of a chain that starts here.
-        moved = next((other for other in others if other.former_names and other.name not in state.desired), None)
-        if moved is not None and (history is None or history(document) is None):
-            found[name] = LookAlike(moved, True)
-            continue
-        old = _comparable(document.spec, units[others[0].name].driver, changed)
-        comparisons = (_compare(old, spec_of(other.name), other) for other in others)
-        matches = [match for match in comparisons if match]
-        if matches:
-            found[name] = max(matches, key=lambda match: match.shares_resources)
+    for name in leaving:
+        match = search.best_match(name)
+        if match is not None:
+            found[name] = match
     return found
 
 
@@ -336,13 +450,6 @@ def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) 
         return leaving.deletion.successor
     # Earlier versions created a second unit when a rename was reverted.
     return next((old for old in moved_from(leaving.spec) if old in units), None)
-
-
-def _possible_successors(leaving: DesiredUnit, candidates: Iterable[RenderedUnit]) -> list[RenderedUnit]:
-    """Return the candidates of the same kind, unless their claims show that they are separate."""
-    kind = (leaving.unit.api_version, leaving.unit.kind)
-    of_same_kind = (other for other in candidates if (other.api_version, other.kind) == kind)
-    return [other for other in of_same_kind if not _is_separate(leaving, other)]
 
 
 def _is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
@@ -372,12 +479,16 @@ def _without_producers(value: Any, names: Set[str]) -> Any:
 
 
 def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | None:
+    """Return a unit as a look-alike if its spec, `after`, equals that of a leaving unit or differs in one field."""
     if before == after:
         # Equal commands that read the unit's name work on separate resources.
-        return LookAlike(rendered, "NYL_UNIT" not in str(before))
+        reads_name = "NYL_UNIT" in str(before)
+        return LookAlike(rendered, shares_resources=not reads_name)
+    # One other field can make a script do something else entirely. `TwinSearch` compares their teardowns instead.
     if rendered.kind == SCRIPT_KIND:
         return None
-    equal = [before.get(field) == after.get(field) for field in before.keys() | after.keys()]
-    if equal.count(False) == 1 and sum(equal) >= _SHARED_FIELDS:
-        return LookAlike(rendered, False)
+    fields = before.keys() | after.keys()
+    equal = {field for field in fields if before.get(field) == after.get(field)}
+    if len(fields - equal) == 1 and len(equal) >= _SHARED_FIELDS:
+        return LookAlike(rendered, shares_resources=False)
     return None
