@@ -36,7 +36,7 @@ from nyl.units.driver import Capability
 from nyl.units.outcomes import FailureCategory
 
 if TYPE_CHECKING:
-    from nyl.engine.resolution.resolver import Resolver
+    from nyl.engine.resolution.resolver import Resolution, Resolver
 
 _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
@@ -62,8 +62,10 @@ class Request(Struct, frozen=True):
     def reserved(self) -> Claims | None:
         """The claims to store in the start record, so that they survive a killed run."""
         if self.unit.claims is None and self.unit.applied:
+            # Its resources are unknown. Storing `wanted` would describe them as absent, and skip `continuity_error`.
             return None
         if self.error is not None:
+            # A refused claim must not block the resource's owner.
             return self.unit.claims or {}
         return {**self.wanted, **rules.established(self.unit.claims)}
 
@@ -75,17 +77,23 @@ class Request(Struct, frozen=True):
 
 
 class ClaimGuard:
-    """Reads state only if a unit with claims may start. Safe to use from the threads that run units."""
+    """Keeps two units from using the same resource, and a teardown from destroying one that is still in use.
+
+    Other environments are read only if a unit with claims may start. The threads that run units share one guard.
+    """
 
     def __init__(self, states: States, units: RecordedUnits) -> None:
         self._states = states
         self._units = units
         self._lock = Lock()
         self._local: dict[str, Claimant] = {}
+        """This environment's units by name, with the claims that the run has reserved so far."""
         self._ever_local = ClaimIndex()
         """Every value that `_local` has had. It only narrows the search."""
         self._unfinished: list[Claimant] = []
+        """This environment's units that a dead run started, and whose results are not imported yet."""
         self._declarations: dict[str, Declarations] = {}
+        """The declared units of all environments, by commit."""
         self._indexes: dict[tuple[str, Work], ClaimIndex] = {}
         self._found: dict[tuple[str, str, str], Claims | str] = {}
         """The results of `FindClaims`, by declaration."""
@@ -106,21 +114,34 @@ class ClaimGuard:
         """Read the claims of the new units that may use a leaving unit's resources. Call it while no unit runs."""
         for document in leaving:
             driver = self._units.workspace.recorded_driver(document.unit)
-            if _is_explicit(document) or document.unit.kind == SCRIPT_KIND or not has_claims(driver):
+            if _is_explicit(document):
+                # The operator asked for this teardown, so it is not half of a rename.
+                continue
+            if document.unit.kind == SCRIPT_KIND or not has_claims(driver):
+                # Only a driver that finds its resources at run time can find them under another name.
                 continue
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
                 self._load(ledger)
-                unit = self._local[document.unit.name]
-                if not rules.established(unit.claims) and unit.claims is not None:
-                    # It never had a resource that a new unit could have taken over.
-                    continue
-                # Units that only HEAD declares are left out, because their code is not trusted here yet.
-                before = self._declared_at(document.source_commit)
-                declared = self._declared_at(source_commit)
-                for new in rules.unproven_units(unit, before, declared.values(), self._owners()):
-                    comparable = new.claims is not None and new.namespace == claim_namespace(driver)
-                    if comparable and new.declaration not in self._found:
-                        self._found[new.declaration] = find(new)
+                self._find_new_claims(document, claim_namespace(driver), source_commit, find)
+
+    def _find_new_claims(self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims) -> None:
+        unit = self._local[leaving.unit.name]
+        if not rules.established(unit.claims) and unit.claims is not None:
+            # It never had a resource that a new unit could have taken over.
+            return
+        for new in self._unproven_units(unit, leaving, source_commit):
+            is_comparable = new.claims is not None and new.namespace == namespace
+            if is_comparable and new.declaration not in self._found:
+                self._found[new.declaration] = find(new)
+
+    def _unproven_units(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
+        """Return the new units whose drivers may be asked for their claims.
+
+        Units that only HEAD declares are left out, because their code is not trusted here yet.
+        """
+        before = self._declared_at(leaving.source_commit)
+        declared = self._declared_at(source_commit)
+        return rules.unproven_units(unit, before, declared.values(), self._owners())
 
     def request(
         self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str, found: Claims | None = None
@@ -131,29 +152,52 @@ class ClaimGuard:
             return None
         with self._lock:
             self._load(ledger)
-            new = Claimant(identity.environment, identity.name, identity.kind, {}, identity.uid)
-            unit = self._local.get(identity.name, new)
-            if self._is_preview:
-                # Only stored claims show that a probe has passed, not those derived from the source.
-                recorded = ledger.desired_of(identity.name)
-                stored = recorded.claims if recorded else None
-                unit = replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
-            request = Request(unit, work, {}, source_commit=source_commit)
+            request = Request(self._requester(document, ledger), work, {}, source_commit=source_commit)
             try:
-                wanted = {**(_document_claims(self._units, document) or {}), **dict.fromkeys(found or (), ABSENT)}
-                declared = self._declared(source_commit, work)
-                if work is Work.TEARDOWN and _is_explicit(document):
-                    # A declaration that the same request retired will not use the resource again.
-                    declared = ClaimIndex(other for other in declared if not _ends_with(other, document, ledger))
+                wanted = self._wanted(document, found or {})
+                declared = self._competing_declarations(document, work, ledger, source_commit)
                 request = replace(request, wanted=wanted, declared=declared)
-                error = self._conflict(request) or self._possible_successor(request, document)
-                error = error or rules.preview_adoption_error(unit, found or {})
+                error = self._static_error(request, document, found or {})
             except NylError as failure:
+                # Claims that cannot be checked stop this unit, but not the others.
                 error = failure.about(environment=identity.environment, unit=identity.name)
             request = replace(request, error=error)
             self.requests[identity.name] = request
+            # From here on, a second unit of this run that wants the same resource is refused.
             self._set_local(replace(request.unit, claims=request.reserved))
             return request
+
+    def _requester(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
+        """Return a unit with the claims that it has before its request."""
+        identity = document.unit
+        new = Claimant(identity.environment, identity.name, identity.kind, {}, identity.uid)
+        unit = self._local.get(identity.name, new)
+        if not self._is_preview:
+            return unit
+        # Only stored claims show that a probe found the state empty. With those derived from its source, a preview
+        # could adopt resources that it did not create, and destroy them when it is removed.
+        recorded = ledger.desired_of(identity.name)
+        stored = recorded.claims if recorded else None
+        return replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
+
+    def _wanted(self, document: DesiredUnit, found: Claims) -> Claims:
+        static = _document_claims(self._units, document) or {}
+        return {**static, **dict.fromkeys(found, ABSENT)}
+
+    def _competing_declarations(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
+        declared = self._declared(commit, work)
+        if work is Work.TEARDOWN and _is_explicit(document):
+            # A declaration that the same request retired will not use the resource again.
+            return ClaimIndex(other for other in declared if not _ends_with(other, document, ledger))
+        return declared
+
+    def _static_error(self, request: Request, document: DesiredUnit, found: Claims) -> NylError | None:
+        """Check the claims that are known before a unit starts."""
+        if error := self._conflict(request):
+            return error
+        if error := self._possible_successor(request, document):
+            return error
+        return rules.preview_adoption_error(request.unit, found)
 
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
         """Check a declared script's claims without reserving them. Return a conflict, or else any warning."""
@@ -164,25 +208,25 @@ class ClaimGuard:
             wanted = rules.named_claims(unit.spec)
             declared = self._declared(source_commit, Work.EXECUTION)
             added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
-            return (
-                self._conflict(Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit))
-                or rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added))
-                or rules.dropped_claims_warning(recorded, self._unclaimed(recorded, declared, source_commit))
-            )
+            request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
+            if error := self._conflict(request):
+                return error
+            if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
+                return error
+            return rules.dropped_claims_warning(recorded, self._unclaimed(recorded, declared, source_commit))
 
     def preview_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Like `request`, for a plan. A new unit without resources cannot continue this one, and will run before it."""
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
             return
-        before = self._declared_at(document.source_commit)
-        declared = self._declared_at(source_commit)
-        for new in rules.unproven_units(request.unit, before, declared.values(), self._owners()):
+        for new in self._unproven_units(request.unit, document, source_commit):
             is_comparable = new.environment == document.unit.environment and new.claims is not None
-            if is_comparable and new.declaration not in self._running_first:
-                found = find(new)
-                if isinstance(found, Mapping) and found and not rules.established(found):
-                    self._running_first.add(new.declaration)
+            if not is_comparable or new.declaration in self._running_first:
+                continue
+            if _are_all_absent(find(new)):
+                self._running_first.add(new.declaration)
+        # Undo the first request, and repeat it without the units that will have run by then.
         self._set_local(request.unit)
         self.request(document, Work.TEARDOWN, ledger, source_commit)
 
@@ -191,6 +235,7 @@ class ClaimGuard:
         with self._lock:
             before = self.requests[name]
             request = replace(before, wanted=dict(found), confirmed=True)
+            # Later reports describe the unit's own changes, such as a new serial, and must not stop it halfway.
             if not before.confirmed:
                 error = self._run_time_error(request, found)
                 if error is not None:
@@ -215,13 +260,16 @@ class ClaimGuard:
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
             return True
-        owners = [unit for units in self._foreign() for unit in units if rules.established(unit.claims)]
+        owners = [unit for unit in self._foreign_units() if rules.established(unit.claims)]
 
         def has_owner(claims: Claims) -> bool:
             return any(rules.shared_resource(claims, owner.claims) for owner in owners)
 
         used = rules.established(request.unit.claims)
-        return has_owner(request.wanted) and all(has_owner({name: instance}) for name, instance in used.items())
+        if not has_owner(request.wanted):
+            return False
+        # A resource that only the preview has recorded would be left behind without an owner.
+        return all(has_owner({resource: instance}) for resource, instance in used.items())
 
     @property
     def _is_preview(self) -> bool:
@@ -250,35 +298,62 @@ class ClaimGuard:
     def _foreign(self) -> list[ClaimIndex]:
         return [units for units in self._others.values() if isinstance(units, ClaimIndex)]
 
+    def _foreign_units(self) -> Iterator[Claimant]:
+        for units in self._foreign():
+            yield from units
+
+    def _owners(self) -> list[Claimant]:
+        """Return the recorded and started units of all environments."""
+        return [*self._local.values(), *self._unfinished, *self._foreign_units()]
+
     def _possible_owners(self, claims: Claims) -> list[Claimant]:
+        """Like `_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
         names = dict.fromkeys(unit.name for unit in self._ever_local.candidates(claims))
-        local = (self._local[name] for name in names if name in self._local)
-        return [*local, *self._unfinished, *(unit for units in self._foreign() for unit in units.candidates(claims))]
+        owners = [self._local[name] for name in names if name in self._local]
+        owners += self._unfinished
+        for units in self._foreign():
+            owners += units.candidates(claims)
+        return owners
 
     def _conflict(self, request: Request) -> NylError | None:
+        """Return the error if another unit may use one of the wanted resources."""
         for environment, found in self._others.items():
             if isinstance(found, NylError):
                 # That environment may own the resource.
                 return rules.unreadable_error(request.unit, environment, found)
-        unit = request.unit
-        wanted = request.wanted
-        owners = self._possible_owners(wanted)
-        declared = request.declared.candidates(wanted)
+        owners = self._possible_owners(request.wanted)
+        declared = request.declared.candidates(request.wanted)
         if request.work is Work.EXECUTION:
-            owners = [self._as_declared(owner, request) for owner in owners]
-            error = rules.execution_error(unit, wanted, owners, in_preview=self._is_preview)
-            return error or rules.adoption_error(unit, wanted, declared)
-        if unit.is_script:
+            return self._execution_conflict(request, owners, declared)
+        return self._teardown_conflict(request, owners, declared)
+
+    def _execution_conflict(
+        self, request: Request, owners: list[Claimant], declared: list[Claimant]
+    ) -> NylError | None:
+        owners = [self._as_declared(owner, request) for owner in owners]
+        if error := rules.execution_error(request.unit, request.wanted, owners, in_preview=self._is_preview):
+            return error
+        return rules.adoption_error(request.unit, request.wanted, declared)
+
+    def _teardown_conflict(self, request: Request, owners: list[Claimant], declared: list[Claimant]) -> NylError | None:
+        if request.unit.is_script:
             declared = [other for other in declared if not self._is_later_name(other, request)]
-        # A unit that was just refused this resource may be the leaving unit under a new name.
-        refused = (other for other in self.requests.values() if other.error and other.work is Work.EXECUTION)
-        attempted = (replace(other.unit, claims=other.wanted) for other in refused)
-        users = (*owners, *declared, *attempted, *self._new_units(request))
-        return rules.teardown_error(unit, wanted, users, in_preview=self._is_preview)
+        users = (*owners, *declared, *self._refused_units(), *self._new_units(request))
+        return rules.teardown_error(request.unit, request.wanted, users, in_preview=self._is_preview)
+
+    def _refused_units(self) -> Iterator[Claimant]:
+        """Yield the units with the claims that this run refused them. Each may be a leaving unit under a new name."""
+        for request in self.requests.values():
+            if request.error and request.work is Work.EXECUTION:
+                yield replace(request.unit, claims=request.wanted)
 
     def _as_declared(self, owner: Claimant, request: Request) -> Claimant:
-        """Take from another script of this environment the claims that the run's source no longer gives it."""
-        if not owner.is_script or owner.environment != self._units.environment or request.unit.is_same_unit(owner):
+        """Remove from another script of this environment the claims that the run's source no longer gives it.
+
+        Otherwise two scripts that swap their resources would block each other.
+        """
+        is_local_script = owner.is_script and owner.environment == self._units.environment
+        if not is_local_script or request.unit.is_same_unit(owner):
             return owner
         return rules.without_dropped_claims(owner, self._own_units(request.source_commit))
 
@@ -286,7 +361,9 @@ class ClaimGuard:
         """Render all units of this environment, which can be a preview. Other lookups omit those without claims."""
         project = self._units.workspace.partial_project_at(commit)
         environment = project.environments.get(self._units.environment)
-        return project.render_adding(environment, Problems()).units if environment else {}
+        if environment is None:
+            return {}
+        return project.render_adding(environment, Problems()).units
 
     def _is_later_name(self, declared: Claimant, request: Request) -> bool:
         """Return whether a declaration is the same unit after a rename that this environment has not reached yet."""
@@ -295,10 +372,14 @@ class ClaimGuard:
 
     def _unclaimed(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
         """Return the claims of a recorded script that no declaration has any longer."""
-        elsewhere = (unit.claims for unit in declared.candidates(recorded.claims or {}))
-        own = (rules.named_claims(unit.spec) for unit in self._own_units(commit).values() if unit.kind == SCRIPT_KIND)
-        claimed = {name: ABSENT for claims in (*elsewhere, *own) for name in claims or ()}
-        return [name for name in recorded.claims or () if not rules.shared_resource({name: ABSENT}, claimed)]
+        names = recorded.claims or {}
+        claimed: dict[str, str | None] = {}
+        for other in declared.candidates(names):
+            claimed |= dict.fromkeys(other.claims or (), ABSENT)
+        for unit in self._own_units(commit).values():
+            if unit.kind == SCRIPT_KIND:
+                claimed |= rules.named_claims(unit.spec)
+        return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
     def _new_units(self, request: Request) -> Iterator[Claimant]:
         """Yield the declared units with the claims that `establish` found for them."""
@@ -308,9 +389,6 @@ class ClaimGuard:
             claims = self._found.get(unit.declaration)
             if isinstance(claims, Mapping):
                 yield replace(unit, claims=claims)
-
-    def _owners(self) -> list[Claimant]:
-        return [*self._local.values(), *self._unfinished, *(unit for units in self._foreign() for unit in units)]
 
     def _possible_successor(self, request: Request, document: DesiredUnit) -> NylError | None:
         """Find a new unit that has not run yet and may continue a leaving unit, possibly on a migrated state."""
@@ -335,7 +413,8 @@ class ClaimGuard:
         Of two runs that start concurrently, at least one therefore sees the other.
         """
         is_new = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
-        if request.unit.is_script and is_new and self._others:
+        is_new_script_claim = request.unit.is_script and is_new
+        if is_new_script_claim and self._others:
             # A script has no state lock to fall back on, and another run may use a commit that is unknown here.
             self._states.invalidate()
             self._others = dict(_other_environments(self._states, self._units.environment))
@@ -364,19 +443,24 @@ class ClaimGuard:
                 yield unit
 
     def _declared_at(self, commit: str) -> Declarations:
+        """Return the units with claims that a commit declares, or none if it cannot be read."""
         if commit not in self._declarations:
             self._declarations[commit] = {}
-            workspace = self._units.workspace
             # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
             with suppress(NylError):
-                if commit not in workspace.declared_claims:
-                    project = workspace.project_at(commit)
-                    content = workspace.content(commit)
-                    tree = partial(content.source_tree, workspace.objects, workspace.cache)
-                    units = declared_claimants(project, content.folder, tree, workspace.driver_of)
-                    workspace.declared_claims[commit] = {unit.declaration: unit for unit in units}
-                self._declarations[commit] = workspace.declared_claims[commit]
+                self._declarations[commit] = self._read_declarations(commit)
         return self._declarations[commit]
+
+    def _read_declarations(self, commit: str) -> Declarations:
+        """Read a commit's declarations once for all guards of the workspace. Raises NylError."""
+        workspace = self._units.workspace
+        if commit not in workspace.declared_claims:
+            project = workspace.project_at(commit)
+            content = workspace.content(commit)
+            tree = partial(content.source_tree, workspace.objects, workspace.cache)
+            units = declared_claimants(project, content.folder, tree, workspace.driver_of)
+            workspace.declared_claims[commit] = {unit.declaration: unit for unit in units}
+        return workspace.declared_claims[commit]
 
 
 def claim_warnings(
@@ -389,20 +473,11 @@ def claim_warnings(
     # The run's own guard must not load the ledger before the results of dead runs are imported.
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
-        spec = unit.rendered.spec
         resolution = resolver.resolutions[name]
-        is_skipped = resolution.is_skipped or (only is not None and name not in only)
-        if is_skipped or not (unit.is_script and "claims" in spec):
+        is_selected = only is None or name in only
+        if not is_selected or not _needs_check(unit, resolution, ledger, planning=planning):
             continue
-        document = ledger.desired_of(name)
-        if document is not None and _is_explicit(document):
-            continue  # its teardown deletes the resources of its recorded claims
-        recorded = rules.script_claims(document, ledger.observed_of(name)) if document else {}
-        is_current = resolution.status is DecisionStatus.CURRENT
-        if recorded.keys() == set(spec["claims"]) and (is_current or not planning):
-            continue
-        is_planned = resolution.status in _PLANNED and Capability.PLAN in unit.driver.capabilities(spec)
-        is_checked_later = is_planned if planning else not is_current
+        is_checked_later = _is_checked_later(unit, resolution, planning=planning)
         problem = guard.script_problem(unit.rendered, ledger, prepared.source.commit)
         if isinstance(problem, Diagnostic):
             warnings.append(problem)
@@ -411,8 +486,39 @@ def claim_warnings(
     return warnings
 
 
+def _needs_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
+    """Return whether a unit is a script whose claims have changed, or that a plan expects to run with claims."""
+    spec = unit.rendered.spec
+    has_named_claims = unit.is_script and "claims" in spec
+    if resolution.is_skipped or not has_named_claims:
+        return False
+    document = ledger.desired_of(unit.name)
+    if document is not None and _is_explicit(document):
+        # Its teardown deletes the resources of its recorded claims.
+        return False
+    recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}
+    if recorded.keys() != set(spec["claims"]):
+        return True
+    return planning and resolution.status is not DecisionStatus.CURRENT
+
+
+def _is_checked_later(unit: CheckedUnit, resolution: "Resolution", *, planning: bool) -> bool:
+    """Return whether a unit's plan step or execution reports a conflict, which a warning would only repeat."""
+    if planning:
+        return resolution.status in _PLANNED and Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+    return resolution.status is not DecisionStatus.CURRENT
+
+
 def _is_explicit(document: DesiredUnit) -> bool:
+    """Return whether a command requested the teardown, rather than the removal of the unit's declaration."""
     return document.deletion is not None and document.deletion.requested is not None
+
+
+def _are_all_absent(found: Claims | str) -> bool:
+    """Return whether a driver reported its claims, and none of their resources exists yet."""
+    if not isinstance(found, Mapping) or not found:
+        return False
+    return not rules.established(found)
 
 
 def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
@@ -432,8 +538,10 @@ def _ends_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool
     if declared.environment != ledger.snapshot.environment:
         return False
     document = ledger.desired_of(declared.name)
-    # A retired unit is held and has no incarnation.
-    if document is None or document.hold is None or document.unit.uid:
+    if document is None:
+        return False
+    if document.hold is None or document.unit.uid:
+        # A retired unit is held and has no incarnation. Any other unit may still use the resource.
         return False
     deletion = leaving.deletion
     if not (deletion and deletion.requested):
@@ -449,6 +557,7 @@ def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | N
     if own in project.environments and project.environments[own].is_preview:
         from nyl.engine.prepare.previews import states_outside_checkout
 
+        # A pull request can hide an owner by editing or deleting its Environment.
         found = states_outside_checkout(states, own)
     found |= states.read_all(declared[name] for name in sorted(declared.keys() - {own}))
     for name, location in states.undeclared_locations().items():
@@ -459,33 +568,53 @@ def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | N
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
-    return {name: _claimants(states, found.get(name)) for name in sorted(found.keys() | declared.keys() - {own})}
+    # An uninitialized environment is included, so that `_reread_competitors` notices its first run.
+    names = found.keys() | (declared.keys() - {own})
+    return {name: _claimants(states, found.get(name)) for name in sorted(names)}
 
 
 def _claimants(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
-    if not isinstance(state, tuple):
-        return state or ClaimIndex()
+    """Index the recorded and started units of a state. None stands for an uninitialized environment."""
+    if state is None:
+        return ClaimIndex()
+    if isinstance(state, NylError):
+        return state
     store, snapshot = state
     units = RecordedUnits(states.workspace, snapshot.environment, store.access.repository)
-    stored = (
-        _recorded_claimant(units, document, snapshot.observed.get(name)) for name, document in snapshot.desired.items()
-    )
-    return ClaimIndex([*stored, *_unfinished_claimants(units, snapshot)])
+    index = ClaimIndex()
+    for name, document in snapshot.desired.items():
+        index.add(_recorded_claimant(units, document, snapshot.observed.get(name)))
+    for unit in _unfinished_claimants(units, snapshot):
+        index.add(unit)
+    return index
 
 
 def _recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None) -> Claimant:
-    """Return a recorded unit's claims. Earlier versions stored none, so these are derived from its source."""
+    """Return a recorded unit with its claims."""
     unit = document.unit
     applied = observed is not None and observed.receipt is not None
-    claims = observed.claims if observed and observed.claims else document.claims
-    if unit.kind == SCRIPT_KIND:
-        claims = rules.script_claims(document, observed)
-    elif claims is None and unit.uid is not None:
-        claims = _derive_claims(units, document)
-        if claims and applied:
-            claims = dict.fromkeys(claims)
-    refused = bool(observed and observed.condition and observed.condition.category == FailureCategory.OWNERSHIP)
+    claims = _recorded_claims(units, document, observed, applied=applied)
+    condition = observed.condition if observed else None
+    refused = condition is not None and condition.category == FailureCategory.OWNERSHIP
     return Claimant(unit.environment, unit.name, unit.kind, claims, unit.uid, applied, refused=refused)
+
+
+def _recorded_claims(
+    units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, applied: bool
+) -> Claims | None:
+    """Return the claims that a unit's driver confirmed, or else those of its start record."""
+    if document.unit.kind == SCRIPT_KIND:
+        return rules.script_claims(document, observed)
+    if observed and observed.claims:
+        return observed.claims
+    if document.claims is not None or document.unit.uid is None:
+        return document.claims
+    # Earlier versions stored no claims, so they are derived from the unit's source.
+    claims = _derive_claims(units, document)
+    if claims and applied:
+        # The receipt shows that the resources existed, but their instance ids are unknown.
+        return dict.fromkeys(claims)
+    return claims
 
 
 def _derive_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | None:
@@ -509,4 +638,5 @@ def _unfinished_claimants(units: RecordedUnits, snapshot: StateSnapshot) -> Iter
 def _environment_claimants(states: States, name: str) -> ClaimIndex | NylError:
     """Fetch the current claims of a declared environment, or return the error that prevents it."""
     states.invalidate()
-    return _claimants(states, states.read_all([states.workspace.worktree.environments[name]]).get(name))
+    environment = states.workspace.worktree.environments[name]
+    return _claimants(states, states.read_all([environment]).get(name))
