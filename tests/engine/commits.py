@@ -112,6 +112,9 @@ class MemoryStates:
     def read_all(self, environments: Iterable[Environment]) -> dict[str, ReadState | NylError]:
         return {each.name: self._read(each.name) for each in environments if each.name in self._fetch()}
 
+    def store(self, environment: Environment) -> Any:
+        return self._store(state_of(environment.name))
+
     def readable_previews(self) -> list[StateSnapshot]:
         return self.preview_states
 

@@ -1,22 +1,26 @@
 """Which recorded and declared claims `ClaimGuard` compares before a unit executes or is torn down."""
 
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.claims import ClaimGuard, Request
+from nyl.engine.execution.claims import ClaimGuard, Request, claim_warnings
 from nyl.engine.prepare.recorded_units import RecordedUnits
+from nyl.engine.prepare.sources import Source
+from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.claims import Claimant
+from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.takeover import take_over
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Attempts, DeletionReason, Work
 from nyl.units.claims import ABSENT
 from nyl.units.terraform.ownership import state_name
-from tests.engine.builders import EARLIER, HOLD, NOW, check, failed, observed, run_ref, unit
+from tests.engine.builders import EARLIER, HOLD, NOW, check, environment, failed, observed, run_ref, unit
 from tests.engine.commits import Commits, MemoryStates, applied, at_commit, script, state_of, tofu
 from tests.engine.rules.tables import OMISSION, REQUESTED, table, with_identity
 
@@ -53,6 +57,13 @@ class Dev:
 
     def tear_down(self, name):
         return self.guard.request(self.ledger.desired_of(name), Work.TEARDOWN, self.ledger, self.commit)
+
+    def warnings(self, resolution, *, planning):
+        """Return the codes of the warnings about dev/db, if it is resolved as `resolution`."""
+        units = check(unit("db", **self._source["db"]))
+        prepared = SimpleNamespace(name="dev", environment=environment(), units=units, source=Source(self.commit))
+        resolver = SimpleNamespace(ledger=self.ledger, resolutions={"db": resolution})
+        return [warning.code for warning in claim_warnings(self.states, prepared, resolver, None, planning=planning)]
 
     def finding(self, claims):
         def find(new):
@@ -497,3 +508,74 @@ def test_a_preview_keeps_a_requested_state_that_no_other_environment_has_recorde
     run = Dev(commits, {"db": TOFU_A}, never_applied(recorded), in_preview=True, prod=UNREACHABLE)
     run.execute("db")
     assert not run.guard.is_owned_elsewhere("db")
+
+
+def test_the_start_of_a_unit_with_unknown_claims_does_not_record_them_as_absent(commits):
+    run = Dev(commits, {"db": TOFU_A}, applied("db", {"source": {"path": "a"}}))
+    assert run.execute("db").reserved is None
+
+
+def test_a_state_that_a_killed_run_found_at_run_time_belongs_to_its_unit(commits):
+    owner = having(applied("prod/owner", TOFU_A, claims={}), {A: "one"})
+    run = Dev(commits, {"db": TOFU_A}, **prod(runs=killed(owner, Checkpoint(owner[1]))))
+    assert code(run.execute("db").error) is CLAIMED
+
+
+def test_a_plan_does_not_read_an_empty_state_twice(commits):
+    run = Dev(commits, {"db": SAME_MODULE, "web": tofu("c", module="a")}, old_tofu(commits))
+    finders = {"db": run.finding({B: ABSENT}), "web": run.finding("no credentials")}
+    for _ in range(2):
+        run.guard.preview_teardown(
+            run.ledger.desired_of("old"), run.ledger, run.commit, lambda new: finders[new.name](new)
+        )
+    assert run.asked == ["dev/db", "dev/web", "dev/web"]
+
+
+def test_declarations_are_indexed_once_per_run_and_read_once_per_workspace(commits):
+    run = Dev(commits, {"db": X, "web": Y})
+    index = run.execute("db").declared
+    assert run.execute("web").declared is index
+    workspace = run.states.workspace
+    run.guard = ClaimGuard(run.states, RecordedUnits(workspace, "dev", workspace.repository))
+    assert next(iter(run.execute("db").declared)) is next(iter(index))
+
+
+def test_a_claim_that_another_script_of_a_preview_takes_over_is_not_dropped(commits):
+    run = Dev(commits, {"db": Y}, applied("db", X))
+    commit = commits.of({"db": Y, "web": X}, ["prod"])
+    commits.checkout(commit, in_preview=True)
+    assert run.guard.script_problem(unit("db", **Y), run.ledger, commit) is None
+
+
+CURRENT = Resolution(Decision(DecisionStatus.CURRENT))
+READY = Resolution(Decision(DecisionStatus.READY))
+BLOCKED = Resolution(Decision(DecisionStatus.BLOCKED))
+PLANNED_X = script(claims=["x"], plan=["./plan.sh"])
+
+
+@table(
+    "spec, recorded, resolution, planning, expected",
+    {
+        "a run: only its claims changed": (X, [applied("db", script())], CURRENT, False, [CLAIMED]),
+        "a run: its execution reports it": (X, [], READY, False, []),
+        "a run: nothing changed": (X, [applied("db", X)], CURRENT, False, []),
+        "a run: a rollback skips it": (X, [applied("db", Y)], replace(CURRENT, kept_commit="1" * 40), False, []),
+        "a run: its teardown was requested": (X, [applied("db", Y, deletion=REQUESTED)], CURRENT, False, []),
+        "a plan: a new script": (X, [], READY, True, [CLAIMED]),
+        "a plan: its plan step reports it": (PLANNED_X, [], READY, True, []),
+        "a plan: its plan step cannot run yet": (PLANNED_X, [], BLOCKED, True, [CLAIMED]),
+        "a plan: it runs with the same claims": (X, [(applied("db", X)[0], None)], READY, True, [CLAIMED]),
+        "a plan: nothing changed": (X, [applied("db", X)], CURRENT, True, []),
+        "a plan: no claims": (script(), [], READY, True, []),
+    },
+)
+def test_a_conflict_is_a_warning_only_if_nothing_else_reports_it(
+    commits, spec, recorded, resolution, planning, expected
+):
+    run = Dev(commits, {"db": spec}, *recorded, **prod(OWNER))
+    assert run.warnings(resolution, planning=planning) == expected
+
+
+def test_a_run_reads_no_other_state_to_warn_about_unchanged_claims(commits):
+    run = Dev(commits, {"db": X}, applied("db", X))
+    assert (run.warnings(READY, planning=False), run.states.fetches) == ([], 0)
