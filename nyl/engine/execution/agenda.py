@@ -1,7 +1,13 @@
 """Define the interface between the scheduler and the work that it runs.
 
 An agenda tells the scheduler which units may start, and turns their outcomes into checkpoints. Executions, inspections
-and teardowns each implement `Agenda`, so that one scheduler serves all three.
+and teardowns each implement `Agenda`, so that one scheduler serves all three. The scheduler calls it in this order:
+
+1. `ready` lists the units that may start.
+2. `begin` returns a unit's start record and its work, which runs after the record is pushed.
+3. `checkpoint` turns the outcome into a result to push.
+4. `advance` lists the units that this result unblocks, which continue at step 2.
+5. `renew` updates the remaining decisions once no unit is running. The scheduler then returns to step 1.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -17,9 +23,7 @@ from nyl.engine.rules.decision import Decision
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import LimitExceeded, digest_mismatch_reason
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import (
-    DesiredUnit,
-)
+from nyl.state.model.documents import DesiredUnit
 from nyl.units.outcomes import (
     AwaitingApproval,
     Failed,
@@ -47,6 +51,7 @@ class Started(Struct, frozen=True):
     decision: Decision
     run: Callable[[], AnyOutcome]
     changed: Explanation | None = None
+    """How its inputs differ from those of its receipt."""
 
 
 class Unblocked(Struct):
@@ -89,7 +94,8 @@ class Ended(Struct, frozen=True):
         match self.outcome:
             case Succeeded():
                 decision = self.started.decision
-                return Result.RECOVERED if decision.recovering or decision.inspecting else Result.EXECUTED
+                was_uncertain = decision.recovering or decision.inspecting
+                return Result.RECOVERED if was_uncertain else Result.EXECUTED
             case Removed():
                 return Result.REMOVED
             case Waiting():

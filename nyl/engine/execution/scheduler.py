@@ -129,11 +129,14 @@ class Dispatcher:
         # Slot threads add entries meanwhile, so iterate over a copy.
         began = dict(self._began)
         ends = [at + self._timeouts[name] for name, at in began.items()]
-        queued = [*starting, *(self._timeouts[name] for name in self._futures if name not in began)]
+        queued = list(starting)
+        queued += [self._timeouts[name] for name in self._futures if name not in began]
         if queued:
+            # At worst, each queued unit waits for all running ones and then takes the longest timeout.
             now = self._clock.now()
+            has_free_slots = len(began) + len(queued) <= self._slots
+            free_at = now if has_free_slots else max([now, *ends])
             turns = math.ceil(len(queued) / self._slots)
-            free_at = now if len(began) + len(queued) <= self._slots else max([now, *ends])
             ends.append(free_at + max(queued) * turns)
         return max(ends, default=None)
 
@@ -154,22 +157,37 @@ class Dispatcher:
         cancelled. Then wait up to `linger` seconds for more results, so that they share a push.
         """
         results: list[Ended | Evaluated] = []
-        # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
-        cancelled_before = cancellation.cancelled
-        while wait and self._futures and not results and patience > 0 and cancellation.cancelled == cancelled_before:
-            self._collect(results, _CANCEL_POLL_SECONDS)
-            patience -= _CANCEL_POLL_SECONDS
-        until = self._clock.monotonic() + linger
-        while results and self._futures and (left := until - self._clock.monotonic()) > 0:
-            self._collect(results, left)
+        if wait:
+            self._wait_for_first(results, cancellation, patience)
+        self._wait_for_more(results, linger)
         while not self._ended.empty():
             self._collect(results, 0)
         return results
 
+    def _wait_for_first(
+        self, results: list[Ended | Evaluated], cancellation: CancellationToken, seconds: float
+    ) -> None:
+        was_cancelled = cancellation.cancelled
+        while self._futures and not results:
+            # Only a new cancellation ends the wait. After that, the run must still wait for its running units.
+            if seconds <= 0 or cancellation.cancelled != was_cancelled:
+                return
+            self._collect(results, _CANCEL_POLL_SECONDS)
+            seconds -= _CANCEL_POLL_SECONDS
+
+    def _wait_for_more(self, results: list[Ended | Evaluated], seconds: float) -> None:
+        until = self._clock.monotonic() + seconds
+        while results and self._futures:
+            left = until - self._clock.monotonic()
+            if left <= 0:
+                return
+            self._collect(results, left)
+
     def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
         with suppress(queue.Empty):
             ended = self._ended.get(timeout=seconds)
-            del self._futures[ended.unit], self._began[ended.unit]
+            del self._futures[ended.unit]
+            del self._began[ended.unit]
             self.succeeded.pop(ended.unit, None)
             results.append(ended)
 
@@ -196,7 +214,9 @@ class Dispatcher:
         if isinstance(outcome, Failed | Uncertain | Unknown | AwaitingApproval):
             self.unsuccessful.append(started.unit.name)
         faults.point(f"after work on {started.unit.name}")
-        ended = Ended(started, outcome, began_at, self._clock.now(), self._clock.monotonic() - tick)
+        ended_at = self._clock.now()
+        seconds = self._clock.monotonic() - tick
+        ended = Ended(started, outcome, began_at, ended_at, seconds)
         self._listener(UnitEnded(started.environment, ended.unit, ended.result, ended.seconds, ended.error))
         if isinstance(outcome, Succeeded):
             self.succeeded[ended.unit] = ended
@@ -210,14 +230,22 @@ class _Dispatch:
     agenda: Agenda
     dispatcher: Dispatcher
     waiting: list[tuple[int, str]] = field(default_factory=list)
+    """A heap of depths and names."""
     depths: dict[str, int] = field(default_factory=dict)
     evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
+    """The waiting or running entries that only evaluate a unit, such as its fingerprint, instead of starting it."""
     stopped: bool = False
 
     def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
         """Add units to the queue. A unit that returns to it keeps its position."""
         for name in names:
-            heapq.heappush(self.waiting, (self.depths.setdefault(name, depth), name))
+            first_depth = self.depths.setdefault(name, depth)
+            heapq.heappush(self.waiting, (first_depth, name))
+
+    def dequeue(self) -> str:
+        """Remove and return the next unit."""
+        _, name = heapq.heappop(self.waiting)
+        return name
 
 
 class Scheduler:
@@ -247,27 +275,40 @@ class Scheduler:
         self._cancellation = cancellation
         self._lookahead = Lookahead(concurrency)
         self._withdrawn: set[str] = set()
+        """The units whose start records the next push removes."""
         self._must_push = False
+        """Whether a result or a withdrawn start is waiting for a push."""
         self._before: dict[str, DesiredUnit | None] = {}
+        """The documents that the start records replaced in the ledger, so that a start can be undone."""
         self.outcome = RunOutcome()
 
     def run(self, agenda: Agenda) -> RunOutcome:
         """Run units until none is ready or the run stops."""
         ended = self.outcome.ended
-        while not self._stopping and (ready := agenda.ready(ended)):
+        while not self._stopping:
+            ready = agenda.ready(ended)
+            if not ready:
+                break
             self._listener(WaveStarted(self.facts.environment, len(ready), len(ended), agenda.total(ended)))
-            with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
-                dispatch = _Dispatch(agenda, dispatcher)
-                dispatch.enqueue(ready)
-                try:
-                    self._drain(dispatch)
-                except Exception:  # record the results of the running units first
-                    self._stop(dispatch)
-                    self._drain(dispatch)
-                    raise
+            dispatch = self._run_wave(agenda, ready)
+            # Results stay unrecorded only if their push failed. That ends the run, so nothing is left to decide.
             if not self.outcome.unrecorded:
                 agenda.renew([*dispatch.depths, *agenda.ledger.holds])
         return self.outcome
+
+    def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Dispatch:
+        """Run the ready units and all that they unblock."""
+        with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
+            dispatch = _Dispatch(agenda, dispatcher)
+            dispatch.enqueue(ready)
+            try:
+                self._drain(dispatch)
+            except Exception:
+                # Record the results of the running units first, or the next run would find them uncertain.
+                self._stop(dispatch)
+                self._drain(dispatch)
+                raise
+        return dispatch
 
     def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
         """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
@@ -280,9 +321,9 @@ class Scheduler:
     @property
     def _stopping(self) -> bool:
         outcome = self.outcome
-        return (
-            outcome.cancelled or outcome.expired or outcome.stopped_by is not None or outcome.interruption is not None
-        )
+        must_stop = outcome.cancelled or outcome.stopped_by is not None
+        cannot_record = outcome.expired or outcome.interruption is not None
+        return must_stop or cannot_record
 
     def _drain(self, dispatch: _Dispatch) -> None:
         """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
@@ -293,14 +334,13 @@ class Scheduler:
                 self._advance(name, dispatch)
             names: list[str] = []
             while self._has_room(dispatch, len(names)):
-                names.append(heapq.heappop(dispatch.waiting)[1])
+                names.append(dispatch.dequeue())
             self._push_and_start(names, dispatch)
 
     def _collect(self, dispatch: _Dispatch) -> list[str]:
         """Record and return the finished units, waiting for one if there is nothing else to do."""
-        dispatcher = dispatch.dispatcher
-        wait = not (self._must_push or self._has_room(dispatch))
-        results = dispatcher.ended(self._cancellation, wait=wait, linger=self._lookahead.linger)
+        has_work = self._must_push or self._has_room(dispatch)
+        results = dispatch.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._lookahead.linger)
         for result in results:
             if isinstance(result, Ended):
                 self._record_result(result, dispatch.agenda)
@@ -313,6 +353,7 @@ class Scheduler:
         return [result.unit for result in results]
 
     def _advance(self, name: str, dispatch: _Dispatch) -> None:
+        """Queue the units that waited only for `name`."""
         if dispatch.stopped:
             return
         unblocked = dispatch.agenda.advance(name)
@@ -323,11 +364,15 @@ class Scheduler:
             self._stop(dispatch)
 
     def _has_room(self, dispatch: _Dispatch, starting: int = 0) -> bool:
+        """Return whether a unit is waiting, and a slot is free beside those of the `starting` units."""
         return bool(dispatch.waiting) and dispatch.dispatcher.pending + starting < self._concurrency
 
     def _check_stop(self, dispatch: _Dispatch) -> None:
+        """Stop if the run was cancelled, its lease has expired, or a unit has failed under --fail-fast."""
         self.outcome.cancelled = self._cancellation.cancelled
-        self.outcome.expired = self.outcome.expired or self._clock.now() > self._session.lease.deadline
+        if not self.outcome.expired:
+            # Another run may take over an expired lease, and would then run the same units at the same time.
+            self.outcome.expired = self._clock.now() > self._session.lease.deadline
         if self._fail_fast and self.outcome.stopped_by is None:
             # Ask the dispatcher, because a unit can fail during the push that records the next start.
             self.outcome.stopped_by = next(iter(dispatch.dispatcher.unsuccessful), None)
@@ -335,12 +380,15 @@ class Scheduler:
             self._stop(dispatch)
 
     def _stop(self, dispatch: _Dispatch) -> None:
+        """Start no more units. Those that are running continue, and their results are still recorded."""
         dispatch.stopped = True
         dispatch.waiting.clear()
-        for name in dispatch.dispatcher.withdraw().difference(dispatch.evaluations):
+        withdrawn = dispatch.dispatcher.withdraw()
+        for name in withdrawn.difference(dispatch.evaluations):
             self._undo_start(name, dispatch.agenda)
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
+        """Restore the document of a unit that was dispatched but had no effect."""
         self._revoke_record(name)
         self.outcome.dispatched.remove(name)
         before = self._before.pop(name)
@@ -366,6 +414,7 @@ class Scheduler:
             self._await_approval(ended.unit, ended.outcome, agenda)
             return
         if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
+            # A unit in `ended` does not start again in this run.
             self.outcome.ended[ended.unit] = ended
         checkpoint = agenda.checkpoint(ended)
         agenda.ledger.results[ended.unit] = checkpoint
@@ -373,31 +422,44 @@ class Scheduler:
         self._must_push = True
 
     def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:
-        agenda = dispatch.agenda
-        dispatcher = dispatch.dispatcher
-        timeout = self._resolution_timeout
-        starting = {name: agenda.begin(name) for name in names if name not in dispatch.evaluations}
-        resolved_by = self._clock.now() + timeout
-        # An evaluation has no start record, and needs a push only to extend the lease.
-        outlasts_lease = bool(names) and resolved_by > self._session.lease.deadline
-        if self._must_push or starting or outlasts_lease:
-            timeouts = [starting[name].unit.rendered.timeout if name in starting else timeout for name in names]
-            # With no unit running, the run resolves, prepares teardowns or writes its transition.
-            if not self._push(starting, (dispatcher.due(timeouts) or resolved_by) + self._grace, dispatch):
-                self._stop(dispatch)
-                return
+        """Push the unrecorded results with the start records of `names`, and then give each name a slot."""
+        starting = {name: dispatch.agenda.begin(name) for name in names if name not in dispatch.evaluations}
+        if not self._push_if_needed(names, starting, dispatch):
+            # If a unit ran without a start record and this run died, the next run would not know about its effects.
+            self._stop(dispatch)
+            return
         # The run may have been cancelled, or a unit may have failed, during the push.
         self._check_stop(dispatch)
         for name in names:
-            if name not in starting:
-                if not dispatch.stopped:
-                    dispatcher.evaluate(name, dispatch.evaluations[name], timeout)
-            elif dispatch.stopped or agenda.ledger.is_held(name):
-                if name not in agenda.ledger.holds:  # the session records no start for these
-                    self._revoke_record(name)
-                self._advance(name, dispatch)
-            else:
-                self._start(starting[name], dispatch)
+            if name in starting:
+                self._start_or_withdraw(name, starting[name], dispatch)
+            elif not dispatch.stopped:
+                dispatch.dispatcher.evaluate(name, dispatch.evaluations[name], self._resolution_timeout)
+
+    def _push_if_needed(self, names: Collection[str], starting: Mapping[str, Started], dispatch: _Dispatch) -> bool:
+        """Push with a deadline that covers all running and starting work. Return False if the push failed."""
+        resolved_by = self._clock.now() + self._resolution_timeout
+        # An evaluation has no start record, and needs a push only to extend the lease.
+        outlasts_lease = bool(names) and resolved_by > self._session.lease.deadline
+        has_records = self._must_push or bool(starting)
+        if not (has_records or outlasts_lease):
+            return True
+        timeouts = [started.unit.rendered.timeout for started in starting.values()]
+        timeouts += [self._resolution_timeout for name in names if name not in starting]
+        # With no unit running, the run resolves, prepares teardowns or writes its transition.
+        due = dispatch.dispatcher.due(timeouts) or resolved_by
+        return self._push(starting, due + self._grace, dispatch)
+
+    def _start_or_withdraw(self, name: str, started: Started, dispatch: _Dispatch) -> None:
+        """Start a unit, unless the run has stopped or the push has brought a hold for it."""
+        ledger = dispatch.agenda.ledger
+        if not dispatch.stopped and not ledger.is_held(name):
+            self._start(started, dispatch)
+            return
+        # The session records no start for a unit whose hold it has just read.
+        if name not in ledger.holds:
+            self._revoke_record(name)
+        self._advance(name, dispatch)
 
     def _push(self, starting: Mapping[str, Started], deadline: Instant, dispatch: _Dispatch) -> bool:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
@@ -407,20 +469,23 @@ class Scheduler:
         succeeded = dispatch.dispatcher.succeeded
 
         def later() -> dict[str, Checkpoint]:
+            # Results that arrive while the push is retried would be lost if the job were killed during the outage.
             return {name: dispatch.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
 
         batch = Batch(
             dict(self.outcome.unrecorded), records, deadline, withdrawn, approvals, shortens=True, later=later
         )
         self._must_push = False
-        if self._send(batch, dispatch.agenda.ledger):
-            self.outcome.unrecorded.clear()
-            self._withdrawn.clear()
-            return True
-        self._withdrawn.update(starting)  # the push may have arrived
-        return False
+        if not self._send(batch, dispatch.agenda.ledger):
+            # The push may have arrived although it failed, with start records of units that will not start.
+            self._withdrawn.update(starting)
+            return False
+        self.outcome.unrecorded.clear()
+        self._withdrawn.clear()
+        return True
 
     def _send(self, batch: Batch, ledger: Ledger) -> bool:
+        """Push a batch and add the holds that it finds to the ledger. The first error interrupts the run."""
         before = self._clock.monotonic()
         try:
             holds = self._session.checkpoint(batch)
@@ -434,7 +499,7 @@ class Scheduler:
     def _start(self, started: Started, dispatch: _Dispatch) -> None:
         name = started.unit.name
         desired = dispatch.agenda.ledger.desired
-        if name not in self._before:
+        if name not in self._before:  # a waiting teardown starts several times, but is reported once
             self.outcome.dispatched.append(name)
         self._before[name] = desired.get(name)
         desired[name] = started.document
