@@ -28,27 +28,26 @@ class AttestationReports(Struct, frozen=True):
         if unit is None or "attestations" not in unit.rendered.spec:
             return ()
         reports = declared_statuses(unit.rendered.spec, self.ledger.attestations.of(name), unit.rendered.kind)
-        resolution = self.resolutions[name]
-        is_due = resolution.retest is not None or resolution.status is DecisionStatus.READY
-        if name in self.ledger.rechecked:  # The next run repeats a check that had no result.
-            is_due = any(report.outdated_by and not report.external for report in reports)
+        is_due = self._is_due(name, reports)
         needs_approval = needs_approval_to_rerun(unit)
         return tuple(replace(report, is_due=is_due, needs_approval=needs_approval) for report in reports)
 
     def failures(self, rows: Iterable[UnitReport]) -> set[tuple[str, str]]:
         """Return the unit and name of each failed attestation that `fail_on_failed_attestation` makes an error."""
-        return {
-            (row.unit, report.name)
-            for row in rows
-            for report in self.of(row.unit)
-            if report.status is AttestationStatus.FAIL and self._is_deployed_as_declared(row.unit)
-        }
+        failed = set()
+        for row in rows:
+            for report in self.of(row.unit):
+                if report.status is AttestationStatus.FAIL and self._is_deployed_as_declared(row.unit):
+                    failed.add((row.unit, report.name))
+        return failed
 
     def diagnostics(self, rows: Iterable[UnitReport], *, fails: bool = False) -> Iterator[Diagnostic]:
         """Yield a warning for each failed or outdated attestation. With `fails`, the `failures` are errors."""
         environment = self.ledger.snapshot.environment
-        attested = [replace(row, attestations=reports) for row in rows if (reports := self.of(row.unit))]
-        errors = self.failures(attested) if fails else set()
+        attested = self._attested(rows)
+        errors: set[tuple[str, str]] = set()
+        if fails:
+            errors = self.failures(attested)
         in_preview = self.ledger.snapshot.record.preview is not None
         yield from failed_attestations(environment, (), attested, errors, in_preview=in_preview)
         for row in attested:
@@ -56,7 +55,24 @@ class AttestationReports(Struct, frozen=True):
             if self.resolutions[row.unit].status is DecisionStatus.CURRENT:
                 yield from outdated_attestations(environment, row, in_preview=in_preview)
 
+    def _attested(self, rows: Iterable[UnitReport]) -> list[UnitReport]:
+        """Return the rows of the units that declare attestations, with their statuses."""
+        attested = []
+        for row in rows:
+            reports = self.of(row.unit)
+            if reports:
+                attested.append(replace(row, attestations=reports))
+        return attested
+
+    def _is_due(self, name: str, reports: Iterable[AttestationReport]) -> bool:
+        """Return whether the next reconcile repeats a unit's tests without being asked to."""
+        if name in self.ledger.rechecked:
+            # This run has checked the unit. The next one repeats only a check that had no result.
+            return any(report.outdated_by and not report.external for report in reports)
+        resolution = self.resolutions[name]
+        return resolution.retest is not None or resolution.status is DecisionStatus.READY
+
     def _is_deployed_as_declared(self, name: str) -> bool:
-        """A held unit, or one that a rollback skips, cannot be corrected by this commit. It must not fail every run."""
+        # This commit cannot correct a held unit, or one that a rollback skips. Its failure would fail every run.
         resolution = self.resolutions[name]
         return resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped

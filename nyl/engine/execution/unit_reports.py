@@ -1,6 +1,6 @@
 """Build the report rows of units for reconcile, plan and status.
 
-A row comes from finished work, an imported result or the recorded state. One function builds each of the three.
+A row comes from work that this run finished, from the imported result of a dead run, or from the recorded state.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -16,7 +16,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.execution.approvals import approval_warnings
 from nyl.engine.execution.records import changes_of
-from nyl.engine.model.results import Action, Result, UnitReport, UnitState
+from nyl.engine.model.results import Action, AttestationReport, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.producers import Unavailable
@@ -86,53 +86,24 @@ def run_verdict(
 ) -> UnitReport:
     """Report a unit's result in a reconcile."""
     ended = outcome.ended.get(unit.name)
-    observed = ledger.observed_of(unit.name)
     if ended is not None:
-        return replace(
-            finished_report(ended, unit.rendered.kind, recovers=_recovers(unit, resolution)),
-            execution_key=ended.started.document.execution_key,
-            outputs=_outputs(unit, observed) if isinstance(ended.outcome, Succeeded) else None,
-            location=unit.rendered.location,
-        )
-    detail = resolution.decision.reason
-    stop = _stop_of(unit, resolution, ledger)
+        return _executed_report(unit, resolution, ledger, ended)
+    report = _unexecuted_report(unit, resolution, ledger, end.source_commit)
     if end.unstarted:
-        detail = why_not_started(outcome) or detail
-        stop = Stop(Cause.RUN_STOPPED, detail, Grant())
-    elif resolution.status is DecisionStatus.HELD:
-        detail = _describe_pending_work(unit, resolution, ledger, end.source_commit)
-    result = _RESULTS[resolution.status]
-    condition = observed.condition if observed and resolution.status is DecisionStatus.FAILED else None
-    if unit.name in ledger.takeover.touched and resolution.status in (DecisionStatus.CURRENT, DecisionStatus.READY):
-        condition = observed.condition if observed else None
-        imported = unit.name in ledger.takeover.imported and result is Result.CURRENT
-        result = _imported_result(observed, result, imported=imported)
-        if condition is not None:
-            detail = condition.reason
-            stop = condition_stop(condition, recovers=True)
-    has_outputs = resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)
-    report = replace(
-        _recorded_report(unit, resolution, ledger, result),
-        detail=detail,
-        outputs=_outputs(unit, observed) if has_outputs else None,
-        category=condition.category if condition else None,
-        retryable=condition.retryable if condition else None,
-        exit=Exit.UNCERTAIN if result is Result.AWAITING_APPROVAL and is_uncertain(observed) else None,
-        stop=stop,
-    )
+        detail = why_not_started(outcome) or resolution.decision.reason
+        report = replace(report, detail=detail, stop=Stop(Cause.RUN_STOPPED, detail, Grant()))
+    if unit.name in ledger.takeover.touched:
+        report = _with_dead_run_result(report, resolution.status, ledger)
     return with_stopped_plan(report, ledger)
 
 
 def plan_verdict(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> UnitReport:
     """Report a unit's planned action."""
     waits = resolution.status in (DecisionStatus.FAILED, DecisionStatus.UNCERTAIN, DecisionStatus.DRIFTED)
-    reason = resolution.decision.reason
-    if resolution.status is DecisionStatus.HELD:
-        reason = _describe_pending_work(unit, resolution, ledger, source_commit)
+    reason = _reason_of(unit, resolution, ledger, source_commit)
     detail = f"{resolution.status.value}, waits for an operator" if waits else ""
-    return replace(
-        _recorded_report(unit, resolution, ledger, _ACTIONS[resolution.status]), reason=reason, detail=detail
-    )
+    report = _recorded_report(unit, resolution, ledger, _ACTIONS[resolution.status])
+    return replace(report, reason=reason, detail=detail)
 
 
 def status_verdict(
@@ -140,31 +111,28 @@ def status_verdict(
 ) -> UnitReport:
     """Report a unit's status. `running` maps executing units to their run ID."""
     observed = ledger.observed_of(unit.name)
-    receipt = observed.receipt if observed else None
+    condition = observed.condition if observed else None
     state = UnitState.RUNNING if unit.name in running else _state_of(resolution, observed)
-    is_new = receipt is None and (observed is None or observed.condition is None)
-    reason = "" if state is UnitState.READY and is_new else resolution.decision.reason
-    condition = observed.condition if observed and state is UnitState.FAILED else None
-    if condition and condition.retryable:
-        reason = f"{condition.reason}; the next reconcile retries it"
     if resolution.status is DecisionStatus.HELD:
-        reason = _describe_pending_work(unit, resolution, ledger, source_commit)
-    retried = None
-    if observed and observed.condition and state in (UnitState.FAILED, UnitState.UNCERTAIN):
-        retried = condition_stop(observed.condition, recovers=True)
-    return replace(
-        _recorded_report(unit, resolution, ledger, state),
-        detail=_status_detail(observed, resolution.status, reason),
+        detail = _describe_pending_work(unit, resolution, ledger, source_commit)
+    else:
+        detail = _status_detail(resolution, observed, state)
+    report = _recorded_report(unit, resolution, ledger, state)
+    report = replace(
+        report,
+        detail=detail,
         outputs=_outputs(unit, observed),
-        category=condition.category if condition else None,
-        retryable=condition.retryable if condition else None,
         receipt=_receipt_status(unit.name, resolution, ledger),
         health=health_of(observed, ledger.snapshot),
-        attestations=declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
-        or undeclared_reports(observed, ledger.snapshot),
-        run=running.get(unit.name) or _last_run(observed),
-        stop=_stop_of(unit, resolution, ledger) or retried,
+        attestations=_status_attestations(unit, ledger),
+        run=running.get(unit.name) or report.run,
     )
+    if condition is None or state not in (UnitState.FAILED, UnitState.UNCERTAIN):
+        return report
+    if state is UnitState.FAILED:
+        report = _with_category(report, condition)
+    # A unit that the next reconcile retries has no stop of its own, but its row must still explain the failure.
+    return replace(report, stop=report.stop or condition_stop(condition, recovers=True))
 
 
 def unit_order(dispatched: Sequence[str], order: Sequence[str]) -> tuple[str, ...]:
@@ -175,28 +143,31 @@ def unit_order(dispatched: Sequence[str], order: Sequence[str]) -> tuple[str, ..
 
 def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
     """Report an execution or teardown that finished in this run. If it `recovers`, a reconcile can repeat it."""
-    failed = ended.outcome if isinstance(ended.outcome, Failed) else None
-    stop = None
-    if failed is not None:
-        stop = failure_stop(ended.error, failed.category, retryable=failed.retryable)
-    elif ended.result is Result.UNCERTAIN:
-        stop = Stop(Cause.UNCERTAIN, ended.error, Grant() if recovers else None)
-    elif ended.result is Result.TEARING_DOWN:
-        stop = Stop(Cause.TEARDOWN_WAIT, ended.error)
-    return UnitReport(
+    outcome = ended.outcome
+    report = UnitReport(
         ended.unit,
         kind,
         ended.result,
         reason=ended.started.decision.reason,
         detail=ended.error,
         duration_ms=round(ended.seconds * 1000),
-        category=str(failed.category) if failed else None,
-        retryable=failed.retryable if failed else None,
         changed=ended.started.changed,
-        tool_error=failed.detail if failed else "",
-        tool_warnings=ended.outcome.warnings if isinstance(ended.outcome, Succeeded) else (),
-        stop=stop,
     )
+    if isinstance(outcome, Succeeded):
+        return replace(report, tool_warnings=outcome.warnings)
+    if isinstance(outcome, Failed):
+        return replace(
+            report,
+            category=str(outcome.category),
+            retryable=outcome.retryable,
+            tool_error=outcome.detail,
+            stop=failure_stop(ended.error, outcome.category, retryable=outcome.retryable),
+        )
+    if ended.result is Result.UNCERTAIN:
+        return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, Grant() if recovers else None))
+    if ended.result is Result.TEARING_DOWN:
+        return replace(report, stop=Stop(Cause.TEARDOWN_WAIT, ended.error))
+    return report
 
 
 def condition_stop(condition: Condition, *, recovers: bool) -> Stop:
@@ -235,7 +206,8 @@ def imported_report(
 def with_stopped_plan(report: UnitReport, ledger: Ledger) -> UnitReport:
     """Add the fresh plan of a unit that stopped because this plan was not approved or reviewed."""
     stopped = ledger.stopped.get(report.unit)
-    if stopped is not None and (plan := stopped.planned):
+    plan = stopped.planned if stopped is not None else None
+    if plan:
         report = replace(report, changes=plan.text, resources=plan.resources, destructions=plan.destructions)
     return replace(report, change_digest=ledger.replanned.get(report.unit))
 
@@ -257,12 +229,11 @@ def resolution_errors(
     environment: str, resolutions: Mapping[str, Resolution], only: frozenset[str] | None
 ) -> tuple[Diagnostic, ...]:
     """Return the resolution errors and attestation warnings, limited to the units in `only` if given."""
-    return tuple(
-        diagnostic
-        for name, resolution in resolutions.items()
-        if only is None or name in only
-        for diagnostic in _diagnostics(environment, name, resolution)
-    )
+    diagnostics: list[Diagnostic] = []
+    for name, resolution in resolutions.items():
+        if only is None or name in only:
+            diagnostics += _diagnostics(environment, name, resolution)
+    return tuple(diagnostics)
 
 
 def condition_warnings(
@@ -283,11 +254,63 @@ def condition_warnings(
     for report in reports:
         is_teardown = report.unit in teardowns
         warning = condition_warning(environment, report, None if is_teardown else source, request)
-        if warning and is_teardown:
-            conditions.append(about_teardown(warning))
-        elif warning:
-            conditions.append(warning)
+        if not warning:
+            continue
+        if is_teardown:
+            warning = about_teardown(warning)
+        conditions.append(warning)
     return (*conditions, *drift_warnings(environment, reports), *approval_warnings(environment, reports))
+
+
+def _executed_report(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, ended: Ended) -> UnitReport:
+    """Report a unit that this run executed or inspected."""
+    report = finished_report(ended, unit.rendered.kind, recovers=_recovers(unit, resolution))
+    report = replace(report, execution_key=ended.started.document.execution_key, location=unit.rendered.location)
+    if not isinstance(ended.outcome, Succeeded):
+        # The receipt's outputs are those of an earlier execution.
+        return report
+    return replace(report, outputs=_outputs(unit, ledger.observed_of(unit.name)))
+
+
+def _unexecuted_report(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> UnitReport:
+    """Report a unit that this run did not execute."""
+    status = resolution.status
+    observed = ledger.observed_of(unit.name)
+    condition = observed.condition if observed else None
+    report = _recorded_report(unit, resolution, ledger, _RESULTS[status])
+    report = replace(report, detail=_reason_of(unit, resolution, ledger, source_commit))
+    if status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED):
+        return replace(report, outputs=_outputs(unit, observed))
+    if status is DecisionStatus.FAILED and condition is not None:
+        return _with_category(report, condition)
+    if status is DecisionStatus.AWAITING_APPROVAL and is_uncertain(observed):
+        # The exit code of a pending approval would hide that an earlier execution has unknown effects.
+        return replace(report, exit=Exit.UNCERTAIN)
+    return report
+
+
+def _with_dead_run_result(report: UnitReport, status: DecisionStatus, ledger: Ledger) -> UnitReport:
+    """Show the receipt or condition that a dead run left, unless the unit's own status has more to say."""
+    if status not in (DecisionStatus.CURRENT, DecisionStatus.READY):
+        return report
+    observed = ledger.observed_of(report.unit)
+    is_imported = status is DecisionStatus.CURRENT and report.unit in ledger.takeover.imported
+    report = replace(report, verdict=_imported_result(observed, _RESULTS[status], imported=is_imported))
+    condition = observed.condition if observed else None
+    if condition is None:
+        return report
+    report = _with_category(report, condition)
+    return replace(report, detail=condition.reason, stop=condition_stop(condition, recovers=True))
+
+
+def _with_category(report: UnitReport, condition: Condition) -> UnitReport:
+    return replace(report, category=condition.category, retryable=condition.retryable)
+
+
+def _reason_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> str:
+    if resolution.status is DecisionStatus.HELD:
+        return _describe_pending_work(unit, resolution, ledger, source_commit)
+    return resolution.decision.reason
 
 
 def _outputs(unit: CheckedUnit, observed: ObservedUnit | None) -> Mapping[str, object] | None:
@@ -299,6 +322,7 @@ def _outputs(unit: CheckedUnit, observed: ObservedUnit | None) -> Mapping[str, o
 
 
 def _describe_pending_work(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, source_commit: str) -> str:
+    """Describe a held unit's hold, and the change that waits for it to be resumed."""
     document = _held_document(unit, resolution, ledger, source_commit)
     reason = resolution.decision.reason
     if reason and resolution.key is not None:  # A unit that never ran has no recorded pending change.
@@ -311,9 +335,10 @@ def _held_document(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, so
     hold = ledger.holds.get(unit.name)
     if recorded is None:
         return None
+    if hold is not None:  # it was sent to this run, and is not recorded yet
+        recorded = apply_hold(recorded, hold)
     kind = (unit.rendered.api_version, unit.rendered.kind)
-    document = apply_hold(recorded, hold) if hold is not None else recorded
-    return with_pending(document, HeldDeclaration(source_commit, kind, resolution.key))
+    return with_pending(recorded, HeldDeclaration(source_commit, kind, resolution.key))
 
 
 def _imported_result(observed: ObservedUnit | None, otherwise: Result, *, imported: bool) -> Result:
@@ -341,6 +366,7 @@ def _recorded_report(
 
 
 def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop | None:
+    """Return the decision's stop, with the facts that choose its fix."""
     stop = resolution.decision.stop
     observed = ledger.observed_of(unit.name)
     if resolution.status is DecisionStatus.HELD:
@@ -350,7 +376,9 @@ def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop 
     stop = replace(stop, is_reverted=is_reverted(resolution.key, observed))
     if stop.cause is Cause.FAILED:
         return stop
-    if _recovers(unit, resolution) and not (observed and observed.condition and observed.condition.needs_operator):
+    condition = observed.condition if observed else None
+    needs_operator = condition is not None and condition.needs_operator
+    if _recovers(unit, resolution) and not needs_operator:
         return replace(stop, lifted_by=Grant())
     return replace(stop, adoptable_run=adoptable_run(unit.name, resolution.key, ledger.snapshot))
 
@@ -358,6 +386,7 @@ def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop 
 def _recovers(unit: CheckedUnit, resolution: Resolution) -> bool:
     """Return whether a reconcile resolves an uncertain execution of the unit without an operator."""
     if resolution.kept_commit is not None:
+        # A rollback skips a forward-only unit, so it would stay uncertain.
         return False
     policy = recovery_policy(unit, resolution.resolved_spec or unit.rendered.spec)
     if policy is RecoveryPolicy.INSPECT:
@@ -370,7 +399,9 @@ def _shown_kind(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> st
     recorded = ledger.desired_of(unit.name)
     if recorded is None or recorded.unit.uid is None:
         return unit.rendered.kind
-    return recorded.unit.kind if resolution.status is DecisionStatus.HELD else unit.rendered.kind
+    if resolution.status is DecisionStatus.HELD:
+        return recorded.unit.kind
+    return unit.rendered.kind
 
 
 def _receipt_status(name: str, resolution: Resolution, ledger: Ledger) -> str:
@@ -394,51 +425,81 @@ def _last_run(observed: ObservedUnit | None) -> str | None:
 
 
 def _other_version(observed: ObservedUnit | None) -> str | None:
-    recorded = observed.receipt.nyl_version if observed and observed.receipt else None
+    """Return the version of nyl that wrote the receipt, unless it is the running one."""
+    if observed is None or observed.receipt is None:
+        return None
+    recorded = observed.receipt.nyl_version
     return recorded if recorded != nyl.__version__ else None
 
 
 def _state_of(resolution: Resolution, observed: ObservedUnit | None) -> UnitState:
     """Report a unit as failed, uncertain or drifted even if the next run would fix it."""
     status = resolution.status
-    if status in (DecisionStatus.READY, DecisionStatus.BLOCKED, DecisionStatus.AWAITING_APPROVAL) and is_uncertain(
-        observed
-    ):
+    has_work = status in (DecisionStatus.READY, DecisionStatus.BLOCKED, DecisionStatus.AWAITING_APPROVAL)
+    if has_work and is_uncertain(observed):
         return UnitState.UNCERTAIN
-    if status is DecisionStatus.READY and observed and observed.condition:
+    condition = observed.condition if observed else None
+    if status is DecisionStatus.READY and condition is not None:
         return UnitState.FAILED
     if resolution.decision.drifted and status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
         return UnitState.DRIFTED
     return _STATES[status]
 
 
-def _status_detail(observed: ObservedUnit | None, status: DecisionStatus, otherwise: str) -> str:
-    """Prefer an uncertain condition's reason, and append any repair."""
-    if status is DecisionStatus.HELD:
-        return otherwise
+def _status_detail(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
+    """Explain the state of a unit that is not held, and append any repair."""
     condition = observed.condition if observed else None
     repair = repair_of(observed)
+    repaired = describe_repair(repair) if repair else ""
     if condition is not None and condition.state is ConditionState.UNCERTAIN:
-        otherwise = condition.reason
-    elif status is DecisionStatus.AWAITING_APPROVAL:
-        return otherwise
-    return Clauses(otherwise, describe_repair(repair) if repair else "")
+        return Clauses(condition.reason, repaired)
+    reason = _status_reason(resolution, observed, state)
+    if resolution.status is DecisionStatus.AWAITING_APPROVAL:
+        return reason
+    return Clauses(reason, repaired)
 
 
-def _diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
-    if resolution.kept_commit is not None:
-        message = f"unit {unit} is forward-only and keeps its receipt from commit {resolution.kept_commit[:12]}"
+def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state: UnitState) -> str:
+    condition = observed.condition if observed else None
+    receipt = observed.receipt if observed else None
+    failure = condition if state is UnitState.FAILED else None
+    if failure is not None and failure.retryable:
+        return f"{failure.reason}; the next reconcile retries it"
+    is_new = receipt is None and condition is None
+    if state is UnitState.READY and is_new:
+        return ""
+    return resolution.decision.reason
+
+
+def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
+    """Return the attestations that a unit declares or, without any, those that its driver has reported."""
+    declared = declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
+    return declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
+
+
+def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awaits_retry: bool) -> Diagnostic:
+    message = f"unit {unit} is forward-only and keeps its receipt from commit {kept_commit[:12]}"
+    if awaits_retry:
+        message += "; a later execution failed"
+        fix: str = Sentence(
+            "before you deploy a newer commit, check what that execution changed and run ",
+            retry_command(environment, unit),
+            ", or ",
+            unchanged_command(environment, unit),
+            " if it changed nothing",
+        )
+    else:
         fix = (
             "no action is needed, because a rollback skips this unit; if you must run its older version, for example "
             f"after restoring a backup, add `--unit {unit} --reapply --reason <text>` to the `nyl reconcile` command "
             "for this commit"
         )
-        if resolution.awaits_retry:
-            message += "; a later execution failed"
-            check = "before you deploy a newer commit, check what that execution changed and run "
-            unchanged = unchanged_command(environment, unit)
-            fix = Sentence(check, retry_command(environment, unit), ", or ", unchanged, " if it changed nothing")
-        yield Diagnostic(Code.UNIT_FORWARD_ONLY, message, fix, Severity.WARNING, environment, unit)
+    return Diagnostic(Code.UNIT_FORWARD_ONLY, message, fix, Severity.WARNING, environment, unit)
+
+
+def _diagnostics(environment: str, unit: str, resolution: Resolution) -> Iterator[Diagnostic]:
+    if resolution.kept_commit is not None:
+        yield _forward_only_warning(environment, unit, resolution.kept_commit, awaits_retry=resolution.awaits_retry)
     yield from resolution.warnings
     if resolution.error is not None:
         yield from resolution.error.about(environment=environment).diagnostics
