@@ -8,6 +8,7 @@ approvers; if it fails, no unit runs. See "Approvals" in the Runs reference.
 import json
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -132,13 +133,11 @@ def find_approvers(
     Call this before acquiring any lease: lookups can be slow, and NYL-APPROVAL-INVALID stops the whole invocation.
     """
     approvers = _sources(workspace, user, choice, lookup)
-    found = {
-        environment: _find(
-            workspace, approvers, ApproverQuery(environment, tuple(sorted(given.digests)), given.digests)
-        )
-        for environment, given in approvals.items()
-        if given.any
-    }
+    found = {}
+    for environment, given in approvals.items():
+        if given.any:
+            query = ApproverQuery(environment, tuple(sorted(given.digests)), given.digests)
+            found[environment] = _find(workspace, approvers, query)
     for environment, approver in found.items():
         if approver.identity is ApproverIdentity.UNVERIFIED:
             workspace.listener(_no_reviewer(environment, approver))
@@ -161,7 +160,8 @@ def bind_approvals(approvals: Approvals, among: Approvable) -> BoundApprovals:
         why = _no_effect_reason(document, resolution)
         by_person = unit not in approvals.copied
         is_blocked = resolution is not None and resolution.status is DecisionStatus.BLOCKED
-        if is_blocked and not by_person and unit in among.follow_ons:
+        is_approved_by_plan = not by_person and unit in among.follow_ons
+        if is_blocked and is_approved_by_plan:
             # The plan was approved as a whole, and it stops the unit if its own inputs or its destructions differ.
             executions[unit] = Consent("", by_person=False, covers_any_key=True)
         elif why:
@@ -193,9 +193,8 @@ def check_approvable(
     for unit, digest in sorted(approvals.digests.items()):
         if unit not in known:
             why = f"environment {environment} has no such unit to execute or tear down"
-            fix = did_you_mean(
-                unit, sorted(known), Sentence("run ", command("get units", environment), " to list the units")
-            )
+            list_units = Sentence("run ", command("get units", environment), " to list the units")
+            fix = did_you_mean(unit, sorted(known), list_units)
             problems.append(_invalid(environment, unit, why, fix))
         elif digest is not None and not reports_digest(unit):
             why = "it does not produce a plan digest"
@@ -218,15 +217,16 @@ def approver_of(printed: bytes) -> Approver:
         raise ValueError(f"it printed more than {_MAX_OUTPUT_BYTES // 1024} KiB")
     response = _parse_object(printed)
     missing = [name for name in _FIELDS if name not in response]
+    if missing:
+        raise ValueError(f"its output is missing {' and '.join(missing)}")
     unknown = sorted(response.keys() - set(_FIELDS))
-    if missing or unknown:
-        raise ValueError(
-            f"its output is missing {' and '.join(missing)}"
-            if missing
-            else f"its output has the unknown field {unknown[0]!r}"
-        )
-    by, source, url = (response[name] for name in _FIELDS)
-    if not isinstance(by, list) or not by or not all(map(_is_single_line, by)):
+    if unknown:
+        raise ValueError(f"its output has the unknown field {unknown[0]!r}")
+    by = response["by"]
+    source = response["source"]
+    url = response["url"]
+    is_list_of_names = isinstance(by, list) and all(map(_is_single_line, by))
+    if not is_list_of_names or not by:
         raise ValueError("`by` must be a non-empty list of names")
     if not _is_single_line(source):
         raise ValueError("`source` must be a single-line string")
@@ -246,10 +246,12 @@ def _sources(
     workspace: Workspace, user: Identity, choice: ApprovalChoice, lookup: ApproverLookup | None
 ) -> ApproverSources:
     argv = workspace.config.approval.lookup
-    own = (ProjectLookup(argv, lambda variables: _programs(workspace, variables)),) if argv else ()
-    others = () if lookup is None else (lookup,)
-    run = ci_run(workspace.environ)
-    return ApproverSources(user, run, choice.by, choice.source, (*own, *others))
+    lookups: list[ApproverLookup] = []
+    if argv:
+        lookups.append(ProjectLookup(argv, partial(_programs, workspace)))
+    if lookup is not None:
+        lookups.append(lookup)
+    return ApproverSources(user, ci_run(workspace.environ), choice.by, choice.source, tuple(lookups))
 
 
 def _programs(workspace: Workspace, variables: Mapping[str, str]) -> Callable[[Sequence[str], float], bytes]:
@@ -304,29 +306,37 @@ def _may_wait(resolution: Resolution) -> bool:
     decision = resolution.decision
     if decision.limit is not None and decision.limit.destruction_needs_approval:
         return True
-    return decision.status is DecisionStatus.AWAITING_APPROVAL or (decision.inspecting and decision.unsafe)
+    if decision.inspecting and decision.unsafe:
+        return True
+    return decision.status is DecisionStatus.AWAITING_APPROVAL
 
 
 def _teardown_needs_approval(document: DesiredUnit) -> bool:
-    held = document.lifecycle is LifecycleState.HELD
-    return not held and not is_in_progress(document) and approval_policy(document.resolved_spec) is not None
+    if document.lifecycle is LifecycleState.HELD or is_in_progress(document):
+        return False
+    return approval_policy(document.resolved_spec) is not None
 
 
 def _no_effect_reason(document: DesiredUnit | None, resolution: Resolution | None) -> str:
+    """Return why the approval of a leaving or declared unit cannot let it run, or ""."""
     if document is not None:
         return _NO_EFFECT_REASONS[DecisionStatus.HELD] if document.lifecycle is LifecycleState.HELD else ""
     if resolution is None:
         return ""
-    return _NO_EFFECT_REASONS.get(resolution.status, "") or (
-        _NO_EFFECT_REASONS[DecisionStatus.BLOCKED] if resolution.key is None else ""
-    )
+    if resolution.status in _NO_EFFECT_REASONS:
+        return _NO_EFFECT_REASONS[resolution.status]
+    if resolution.key is None:
+        return _NO_EFFECT_REASONS[DecisionStatus.BLOCKED]
+    return ""
 
 
 def _no_effect_warning(environment: str, unit: str, why: str, resolution: Resolution | None) -> Diagnostic:
+    # A leaving unit has no resolution, and only a hold makes its approval useless.
     status = resolution.status if resolution else DecisionStatus.HELD
-    if status is DecisionStatus.DRIFTED and resolution and resolution.decision.stop:
-        fix = execution_step(environment, unit, resolution.decision.stop)
-    elif resolution and resolution.decision.stop and resolution.decision.stop.excluded_by:
+    stop = resolution.decision.stop if resolution else None
+    if stop and status is DecisionStatus.DRIFTED:
+        fix = execution_step(environment, unit, stop)
+    elif stop and stop.excluded_by:
         fix = END_EXCLUSION
     elif status is DecisionStatus.HELD:
         fix = Sentence("run ", command("resume", environment, unit=unit), " first")
@@ -341,16 +351,12 @@ def _no_effect_warning(environment: str, unit: str, why: str, resolution: Resolu
 
 def _check_excluded(environment: str, approvals: Approvals, included: Iterable[str], flag: str, fix: str) -> None:
     known = frozenset(included)
-    problems = [
-        _invalid(
-            environment,
-            unit,
-            f"{flag} excludes it from the run",
-            fix.format(unit=unit, option=approve_option(unit, digest=digest)),
-        )
-        for unit, digest in sorted(approvals.digests.items())
-        if unit not in known
-    ]
+    problems = []
+    for unit, digest in sorted(approvals.digests.items()):
+        if unit not in known:
+            option = approve_option(unit, digest=digest)
+            why = f"{flag} excludes it from the run"
+            problems.append(_invalid(environment, unit, why, fix.format(unit=unit, option=option)))
     if problems:
         raise NylErrors(problems)
 
@@ -379,7 +385,9 @@ def _parse_object(printed: bytes) -> dict[str, Any]:
 
 
 def _is_single_line(value: object) -> bool:
-    return isinstance(value, str) and bool(value.strip()) and value.isprintable() and len(value) <= _MAX_FIELD_LENGTH
+    if not isinstance(value, str) or not value.strip():
+        return False
+    return value.isprintable() and len(value) <= _MAX_FIELD_LENGTH
 
 
 def _is_http_url(url: str) -> bool:
@@ -387,4 +395,7 @@ def _is_http_url(url: str) -> bool:
         parts = urlsplit(url)
     except ValueError:
         return False
-    return parts.scheme in ("http", "https") and bool(parts.hostname) and "@" not in parts.netloc
+    if "@" in parts.netloc:
+        # The URL is stored with the approval, where its credentials would be readable by anyone with a clone.
+        return False
+    return parts.scheme in ("http", "https") and bool(parts.hostname)

@@ -32,10 +32,8 @@ def guarded(
     operation: Operation,
 ) -> _Outcome | Failed:
     """Call `act`, and fail with a file's error if the unit opens it."""
-    method = getattr(driver, "teardown", None) if operation is Operation.TEARDOWN else driver.execute
-    only_plans = operation is Operation.PLAN or (operation is not Operation.NATIVE and hasattr(method, "confirms"))
-    removes = removes_encrypted_files(driver)
-    guard = _Guard(errors, context.restore, may_have_effects=not only_plans, removes=removes)
+    may_have_effects = not _begins_with_plan(driver, operation)
+    guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, removes=removes_encrypted_files(driver))
     context.restore = guard.restore
     context.before_effects = guard.before_effects
     try:
@@ -44,13 +42,33 @@ def guarded(
     finally:
         guard.stop()
     failure = guard.failure()
-    # A manual command's exit code and state changes must be reported as they are.
-    if failure is None or isinstance(outcome, Uncertain) or operation is Operation.NATIVE:
+    if failure is None:
         return outcome
-    return replace(outcome, message=failure.message) if isinstance(outcome, Failed) else failure
+    if operation is Operation.NATIVE:
+        # A manual command's exit code and state changes must be reported as they are.
+        return outcome
+    if isinstance(outcome, Uncertain):
+        # Reporting a failure instead would hide that the unit's effects are unknown.
+        return outcome
+    if isinstance(outcome, Failed):
+        return replace(outcome, message=failure.message)
+    return failure
+
+
+def _begins_with_plan(driver: Driver, operation: Operation) -> bool:
+    """Return whether the driver has no effect at all, or none before it has confirmed its plan."""
+    if operation is Operation.PLAN:
+        return True
+    if operation is Operation.NATIVE:
+        return False
+    if operation is Operation.TEARDOWN:
+        return hasattr(getattr(driver, "teardown", None), "confirms")
+    return hasattr(driver.execute, "confirms")
 
 
 class _Guard:
+    """Watches the encrypted files, and locks or removes them once the unit may have effects."""
+
     def __init__(
         self, errors: Mapping[Path, NylError], restore: Callable[[], object], *, may_have_effects: bool, removes: bool
     ) -> None:
@@ -95,7 +113,8 @@ class _Guard:
     def failure(self) -> Failed | None:
         if not self._opened:
             return None
-        message = self._errors[min(self._opened)].diagnostic.message.rstrip(".")
+        error = self._errors[min(self._opened)]
+        message = error.diagnostic.message.rstrip(".")
         if self._may_have_effects:
             return Failed(FailureCategory.EXECUTION, False, message)
         return Failed(FailureCategory.START, True, message, started=False)

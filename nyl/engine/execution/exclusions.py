@@ -1,4 +1,8 @@
-"""Ask Terragrunt about the `exclude` blocks that nyl cannot evaluate, and that a unit's own checkout lacks."""
+"""Ask Terragrunt about the `exclude` blocks that nyl cannot evaluate, and that a unit's own checkout lacks.
+
+For example, a teardown runs from the unit's recorded commit, but a later commit may have added a block that protects
+the unit from `destroy`. A block that cannot be evaluated stops the unit, because it might apply.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
@@ -28,7 +32,7 @@ def excluded_teardown(
 ) -> Failed | None:
     """Return the failure of a teardown that `run --all destroy` would skip in a current commit."""
     for directory in directories:
-        if directory.undecided is None:
+        if directory.undecided is None:  # it has no block that only Terragrunt can evaluate
             continue
         spec = {**document.resolved_spec, "source": {"path": directory.path}}
         found = _evaluate(open_context, document.unit.name, spec, directory.undecided, "destroy")
@@ -44,9 +48,10 @@ def excluded_dependency(open_context: OpenContext, prepared: PreparedEnvironment
     for name, consumer in prepared.units.items():
         inputs = prepared.inputs[name]
         exclusion = inputs.exclusion
-        if exclusion is None or exclusion.is_certain or not exclusion.includes_dependencies:
+        if exclusion is None or exclusion.is_certain:
+            # A block that nyl could evaluate itself has already held its units.
             continue
-        if unit not in consumer.needs:
+        if not exclusion.includes_dependencies or unit not in consumer.needs:
             continue
         place = plan_checkouts(prepared.contents[name], inputs)
         found = _evaluate(open_context, name, consumer.rendered.spec, place, "apply")
@@ -60,10 +65,12 @@ def excluded_dependency(open_context: OpenContext, prepared: PreparedEnvironment
 def _evaluate(
     open_context: OpenContext, unit: str, spec: Mapping[str, Any], place: UnitCheckouts, command: str
 ) -> Exclusion | Failed | None:
+    """Return the block that makes Terragrunt skip `command` for a unit, or None if the command would run."""
     try:
         with open_context(unit, spec, place) as context:
             directory = context.located(spec["source"]["path"], SOURCE).resolve()
-            return evaluate_exclusion(find_terragrunt(context, directory), context, directory, command)
+            terragrunt = find_terragrunt(context, directory)
+            return evaluate_exclusion(terragrunt, context, directory, command)
     except TerraformError as error:
         return error.without_effect
     except (NylError, OSError) as error:

@@ -102,12 +102,11 @@ class UnitExecutor(Struct, frozen=True):
             context.fingerprint = document.inputs.fingerprint
             context.execution_key = document.execution_key
             context.other_preview_spec = partial(_other_preview_spec, prepared, unit.name)
-            call = (unit.driver, resolved, context)
+            apply = partial(execute, unit.driver, resolved, context)
             if hasattr(unit.driver.execute, "confirms"):
-                return _apply_confirmed(approved_digest, context, resolved, lambda: execute(*call), policies)
-            return apply_within(
-                approved_digest, context, lambda: plan(*call, receipt), lambda: execute(*call), policies
-            )
+                return _apply_confirmed(approved_digest, context, resolved, apply, policies)
+            plan_first = partial(plan, unit.driver, resolved, context, receipt)
+            return apply_within(approved_digest, context, plan_first, apply, policies)
 
         return self.work(unit, place, act, spec=document.resolved_spec, operation=Operation.EXECUTE)
 
@@ -127,7 +126,7 @@ class UnitExecutor(Struct, frozen=True):
         from nyl.units.execution import inspect
 
         unit = recorded.unit
-        resolved = recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        resolved = unit.resolved(self.environment, recorded.document.resolved_spec)
         outcome = self.work(
             unit, recorded.place, lambda context: inspect(unit.driver, resolved, context, receipt), recorded=receipt
         )
@@ -138,7 +137,7 @@ class UnitExecutor(Struct, frozen=True):
         from nyl.units.execution import verify
 
         unit = recorded.unit
-        resolved = recorded.unit.resolved(self.environment, recorded.document.resolved_spec)
+        resolved = unit.resolved(self.environment, recorded.document.resolved_spec)
         self.invocation.workspace.progress(self.environment, f"verifying {unit.name}")
         return self.work(
             unit, recorded.place, lambda context: verify(unit.driver, resolved, context, receipt), recorded=receipt
@@ -156,8 +155,10 @@ class UnitExecutor(Struct, frozen=True):
         from nyl.units.execution import plan_teardown, tear_down
 
         unit = recorded.unit
-        resolved = recorded.unit.resolved(document.unit.environment, document.resolved_spec)
-        policies = None if recorded.is_partly_removed else self.policies_of(unit, document)
+        resolved = unit.resolved(document.unit.environment, document.resolved_spec)
+        policies = None
+        if not recorded.is_partly_removed:
+            policies = self.policies_of(unit, document)
         if recorded.current:
             from nyl.engine.execution.exclusions import excluded_teardown
 
@@ -166,18 +167,19 @@ class UnitExecutor(Struct, frozen=True):
 
         def act(context: UnitContext) -> TeardownOutcome:
             context.obeys_exclusions = not (recorded.current or context.is_preview)
-            call = (unit.driver, resolved, context, receipt)
+            apply = partial(tear_down, unit.driver, resolved, context, receipt, order)
             if hasattr(getattr(unit.driver, "teardown", None), "confirms"):
-                return _apply_confirmed(digest, context, resolved, lambda: tear_down(*call, order), policies)
-            return apply_within(
-                digest, context, lambda: plan_teardown(*call), lambda: tear_down(*call, order), policies
-            )
+                return _apply_confirmed(digest, context, resolved, apply, policies)
+            plan_first = partial(plan_teardown, unit.driver, resolved, context, receipt)
+            return apply_within(digest, context, plan_first, apply, policies)
 
         return self.work(unit, recorded.place, act, recorded=receipt, operation=Operation.TEARDOWN)
 
     def policies_of(self, unit: CheckedUnit, subject: "Project | DesiredUnit") -> "PolicyCheck | None":
         """Select the policies for an execution from a project, or for the teardown of a recorded unit."""
-        policies = self.invocation.load_policies() if unit.supports_policies else None
+        if not unit.supports_policies:
+            return None
+        policies = self.invocation.load_policies()
         if policies is None:
             return None
         from nyl.engine.execution.policies import PolicyCheck
@@ -189,10 +191,11 @@ class UnitExecutor(Struct, frozen=True):
         else:
             operation = "execute"
             versions = policies.for_execution(environment, unit, subject)
-        check = PolicyCheck(
+        if not versions:
+            return None
+        return PolicyCheck(
             self.invocation, self.slots, environment, unit.name, operation, versions, self.policy_results
         )
-        return check if versions else None
 
     def in_parallel(
         self,
@@ -206,7 +209,8 @@ class UnitExecutor(Struct, frozen=True):
         """
         own = {name: replace(self, warnings=[]) for name in sorted(units)}
         outcomes = yield from self.invocation.workers.map(lambda name: task_of(name, own[name]), own, needs)
-        self.warnings.extend(warning for executor in own.values() for warning in executor.warnings)
+        for executor in own.values():
+            self.warnings.extend(executor.warnings)
         return outcomes
 
     def map(
@@ -222,10 +226,10 @@ class UnitExecutor(Struct, frozen=True):
         With `cancel_on_error`, an exception such as KeyboardInterrupt stops the running tools instead of awaiting them.
         """
         pool = WorkerPool(self.invocation.slot_count)
-        name = self.environment
         job = pool.map(lambda unit: partial(call, unit), set(units), needs)
         cancellation = self.invocation.workspace.cancellation if cancel_on_error else None
-        return pool.run({name: job}, cancellation=cancellation)[name]
+        by_environment = pool.run({self.environment: job}, cancellation=cancellation)
+        return by_environment[self.environment]
 
     def work(
         self,
@@ -250,10 +254,10 @@ class UnitExecutor(Struct, frozen=True):
         request = self.claims.requests.get(unit.name)
         if refused := self._check_claims(unit, operation):
             return refused
-        rendered = unit.rendered
         workspace = self.invocation.workspace
-        spec = spec or rendered.spec
-        admitted = admit_unit(spec, workspace.environ, self.secrets, secret_keys(unit.driver, rendered.spec), recorded)
+        spec = spec or unit.rendered.spec
+        keys = secret_keys(unit.driver, unit.rendered.spec)
+        admitted = admit_unit(spec, workspace.environ, self.secrets, keys, recorded)
         if missing := admitted.failure():
             return replace(missing, started=False)
         with ExitStack() as stack:
@@ -281,9 +285,12 @@ class UnitExecutor(Struct, frozen=True):
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
                 return stopped
             outcome = self._call_driver(unit, place, act, context, operation)
-            return explain_withheld(outcome, spec, workspace.environ) if isinstance(outcome, Failed) else outcome
+            if isinstance(outcome, Failed):
+                return explain_withheld(outcome, spec, workspace.environ)
+            return outcome
 
     def _check_claims(self, unit: CheckedUnit, operation: Operation) -> Failed | None:
+        """Return the failure of a unit whose claims were refused."""
         request = self.claims.requests.get(unit.name)
         if request is None:
             return None
@@ -337,15 +344,27 @@ class UnitExecutor(Struct, frozen=True):
     def _preflight(self, unit: CheckedUnit, start: Start, context: UnitContext, *, is_editable: bool) -> Failed | None:
         """Warn about withheld variables, or return the failure for those that stop the unit."""
         check = getattr(unit.driver, "check_before_start", None)
-        found = check(start, context) if check else Preflight()
-        choices = Choices(is_editable)
-        if is_editable and (rendered := self.invocation.rendered.get(self.environment)):
-            choices = Choices.of(unit.rendered, rendered.environment, rendered.project.config)
-        if stops := [f"{each.problem}: {choices.fix(each)}" for each in found.withheld if each.stops]:
+        found = Preflight()
+        if check:
+            found = check(start, context)
+        choices = self._choices(unit, is_editable=is_editable)
+        stops = [f"{each.problem}: {choices.fix(each)}" for each in found.withheld if each.stops]
+        if stops:
+            # Without `TF_WORKSPACE` or a `-target`, the unit would change other resources than the operator meant.
             return Failed(FailureCategory.VARIABLES, True, ". ".join(stops), started=False)
         withheld = (*withheld_targets(start.spec, self.invocation.workspace.environ), *found.withheld)
-        self._announce(unit, (*map(choices.warning, withheld), *(found.warnings if is_editable else ())), context)
+        warnings = [choices.warning(each) for each in withheld]
+        if is_editable:
+            warnings += found.warnings
+        self._announce(unit, warnings, context)
         return start.failure(found.unused)
+
+    def _choices(self, unit: CheckedUnit, *, is_editable: bool) -> Choices:
+        """Return the ways in which the user can pass a withheld variable to a unit."""
+        rendered = self.invocation.rendered.get(self.environment)
+        if not is_editable or rendered is None:
+            return Choices(is_editable)
+        return Choices.of(unit.rendered, rendered.environment, rendered.project.config)
 
     def _announce(self, unit: CheckedUnit, warnings: Iterable[Diagnostic], context: UnitContext) -> None:
         """Print each warning once now, because the report comes too late for a user who wants to cancel the run."""
@@ -357,7 +376,9 @@ class UnitExecutor(Struct, frozen=True):
 
     def _confirm(self, unit: CheckedUnit, claims: Mapping[str, str | None]) -> Failed | None:
         error = self.claims.confirm(unit.name, claims)
-        return None if error is None else self._refuse(unit, error)
+        if error is None:
+            return None
+        return self._refuse(unit, error)
 
     def _refuse(self, unit: CheckedUnit, error: NylError) -> Failed:
         """Report a refused claim. The failure is retryable because checking again has no effect."""
@@ -368,7 +389,7 @@ class UnitExecutor(Struct, frozen=True):
         self, unit: str, checkouts: Mapping[str, Path], temporary: Path, admitted: Admitted, sink: Sink
     ) -> UnitContext:
         workspace = self.invocation.workspace
-        secret = self.invocation.workspace.secret_variables
+        secret = workspace.secret_variables
         passed = {name: value for name, value in admitted.variables.items() if workspace.environ.get(name) == value}
         received = (passed[name] for name in secret if name in passed)
         environment = workspace.worktree.environments.get(self.environment)
@@ -391,7 +412,10 @@ class UnitExecutor(Struct, frozen=True):
         )
 
     def _sink(self, unit: str, stack: ExitStack, is_setup: Callable[[], bool]) -> Sink:
-        log = stack.enter_context(self.logs.sink(self.environment, unit)) if self.logs else None
+        """Return the function that shows a line of a unit's output and writes it to the unit's log."""
+        log = None
+        if self.logs:
+            log = stack.enter_context(self.logs.sink(self.environment, unit))
 
         def show(line: str) -> None:
             self.invocation.workspace.listener(UnitOutput(self.environment, unit, line, is_setup()))
@@ -426,8 +450,12 @@ def apply_within(
     planned = plan()
     if isinstance(planned, Failed):
         return replace(planned, started=False)
-    if objection := _objection(permission, planned, context, policies):
-        return objection if isinstance(objection, Failed) else _exceeded(objection, planned)
+    objection = _objection(permission, planned, context, policies)
+    if isinstance(objection, Failed):
+        return objection
+    if objection is not None:
+        return _exceeded(objection, planned)
+    # Files that the plan left behind must not affect the execution.
     if failed := reset_checkout(context):
         return replace(failed, started=False)
     context.approved_digest = planned.digest
@@ -454,7 +482,8 @@ def _apply_confirmed(
     from nyl.units.execution import checked_plan
 
     permission = as_permission(allowed)
-    if not (permission.needs_plan or permission.approved_digest or policies):
+    is_limited = permission.needs_plan or permission.approved_digest or policies
+    if not is_limited:
         return apply()
     stops: list[LimitExceeded] = []
 
@@ -465,21 +494,31 @@ def _apply_confirmed(
         objection = _objection(permission, planned, context, policies)
         if not isinstance(objection, Stop):
             return objection
-        described = checked_plan(unit, context, lambda: replace(submitted, text=text())) if text else planned
+        # The plan's text is rendered only now, for the person who has to approve it.
+        described: PlanOutcome = planned
+        if text:
+            described = checked_plan(unit, context, lambda: replace(submitted, text=text()))
         stops.append(_exceeded(objection, described if isinstance(described, Planned) else planned))
         return AwaitingApproval(planned.digest)
 
     context.check_plan = check
     outcome = apply()
-    return stops[-1] if stops and isinstance(outcome, AwaitingApproval) else outcome
+    if stops and isinstance(outcome, AwaitingApproval):
+        # The driver passes on only the digest. The report also needs the reason and the plan.
+        return stops[-1]
+    return outcome
 
 
 def _objection(
     permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
 ) -> Failed | Stop | None:
     """Return the failure or the stop that keeps a plan from being applied."""
-    results = policies.enforce(planned, context, waives=permission.waives_policies(planned)) if policies else ()
-    return results if isinstance(results, Failed) else check_change(planned, permission, results)
+    if policies is None:
+        return check_change(planned, permission, ())
+    results = policies.enforce(planned, context, waives=permission.waives_policies(planned))
+    if isinstance(results, Failed):
+        return results
+    return check_change(planned, permission, results)
 
 
 def _exceeded(stop: Stop, planned: Planned) -> LimitExceeded:

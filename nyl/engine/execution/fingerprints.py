@@ -1,6 +1,7 @@
 """Collect the inputs of an execution key, and run the fingerprint programs among them.
 
-Fingerprint programs run during resolution, once per resolved spec.
+A fingerprint is a program whose output is part of the key, so that a unit runs again when something outside Git
+changes. It runs during resolution, once per resolved spec.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -33,6 +34,7 @@ class Fingerprints(Struct):
     environ: Mapping[str, str]
     cancellation: CancellationToken
     _known: dict[tuple[str, str], str] = {}
+    """The results, by unit and digest of the resolved spec."""
     secret_values: Callable[[], Iterable[str]] = tuple
 
     def __call__(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
@@ -55,12 +57,13 @@ class Fingerprints(Struct):
             checkouts = slot.prepare(place, all_submodules=False, check_filters=False)
             roots = place.roots(checkouts)
             checkout = checkouts.pop(MAIN)
+            masker = tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name])
             context = UnitContext(
                 checkout,
                 temporary,
                 admitted.variables,
                 checkouts,
-                tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name]),
+                masker,
                 cancellation=self.cancellation,
                 revision=place.contents[MAIN].commit,
                 roots=roots,
@@ -92,7 +95,7 @@ class KeyInputs(Struct, frozen=True):
         """Like `evaluate_ahead`, but let the jobs of other environments run meanwhile."""
 
         def evaluate(unit: CheckedUnit) -> None:
-            with suppress(NylError):
+            with suppress(NylError):  # resolution meets the error again, and reports it for this unit
                 self(unit, unit.rendered.spec)
 
         ahead = {unit.name: unit for unit in self._independent(units)}
@@ -101,17 +104,25 @@ class KeyInputs(Struct, frozen=True):
 
     def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
         """Evaluate in parallel the fingerprints that need no reference. Failures recur during resolution."""
-        ahead = [] if self._attempted else self._independent(units)
-        if len(ahead) > 1:
-            from concurrent.futures import ThreadPoolExecutor
+        if self._attempted:
+            # `evaluate_in_job` has done this. Repeating it would only run the failed programs once more.
+            return
+        ahead = self._independent(units)
+        if len(ahead) <= 1:
+            return
+        from concurrent.futures import ThreadPoolExecutor
 
-            with ThreadPoolExecutor(concurrency) as pool:
-                for future in [pool.submit(self, unit, unit.rendered.spec) for unit in ahead]:
-                    future.exception()
+        with ThreadPoolExecutor(concurrency) as pool:
+            futures = [pool.submit(self, unit, unit.rendered.spec) for unit in ahead]
+            for future in futures:
+                future.exception()  # waits without raising
 
     def _independent(self, units: Iterable[CheckedUnit]) -> list[CheckedUnit]:
-        return [
-            unit
-            for unit in units
-            if self.contents[unit.name].inputs.fingerprint and not (unit.references or unit.promotions)
-        ]
+        """Return the units with a fingerprint whose rendered spec is already their resolved one."""
+        independent = []
+        for unit in units:
+            if not self.contents[unit.name].inputs.fingerprint:
+                continue
+            if not unit.references and not unit.promotions:
+                independent.append(unit)
+        return independent

@@ -45,8 +45,10 @@ class ClaimFinder(Struct):
         except NylError as error:
             return error.diagnostic.message
         unit = prepared.units.get(declared.name)
-        spec = _without_references(unit.rendered.spec) if unit else {}
-        if unit is None or Capability.PLAN not in unit.driver.capabilities(spec):
+        if unit is None:
+            return declared.claims or {}
+        spec = _without_references(unit.rendered.spec)
+        if Capability.PLAN not in unit.driver.capabilities(spec):
             return declared.claims or {}
         found: list[Claims] = []
 
@@ -64,12 +66,13 @@ class ClaimFinder(Struct):
         # A separate guard keeps this run's requests from applying to a unit of the same name.
         guard = ClaimGuard(invocation.states, self.executor.recorded)
         executor = replace(self.executor, environment=prepared.name, claims=guard, logs=None, warnings=[])
-        outcome = executor.work(
-            unit, plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name]), act, spec=spec
-        )
+        place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
+        outcome = executor.work(unit, place, act, spec=spec)
         if found:
             return found[0]
-        return outcome.message if isinstance(outcome, Failed) else declared.claims or {}
+        if isinstance(outcome, Failed):
+            return outcome.message
+        return declared.claims or {}
 
     def _prepare(self, name: str) -> PreparedEnvironment:
         if name not in self._prepared:
@@ -79,7 +82,8 @@ class ClaimFinder(Struct):
             if rendered is None or rendered.source.commit != self.commit:
                 declared = workspace.project_at(self.commit).environments[name]
                 rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
-            self._prepared[name] = replace(invocation, rendered={name: rendered}, failures={}).prepare(name)
+            at_commit = replace(invocation, rendered={name: rendered}, failures={})
+            self._prepared[name] = at_commit.prepare(name)
         return self._prepared[name]
 
 
@@ -106,7 +110,9 @@ def probe_claims(
 
     def act(context: "UnitContext") -> Claims | Failed:
         def stop(claims: Mapping[str, str]) -> Failed:
-            found.append(dict.fromkeys(claims, ABSENT) if context.claims_are_empty else claims)
+            if context.claims_are_empty:
+                claims = dict.fromkeys(claims, ABSENT)
+            found.append(claims)
             return _STOPPED
 
         context.check_claims = stop
@@ -116,12 +122,18 @@ def probe_claims(
             return found[0]
         return outcome if isinstance(outcome, Failed) else {}
 
-    prober = replace(executor, claims=ClaimGuard(executor.invocation.states, executor.recorded), warnings=[])
-    result = prober.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), act, spec=spec)
-    return replace(result, started=False) if isinstance(result, Failed) else result
+    # A separate guard has no request for the unit, so the probe neither checks nor reserves a claim.
+    guard = ClaimGuard(executor.invocation.states, executor.recorded)
+    prober = replace(executor, claims=guard, warnings=[])
+    place = plan_checkouts(prepared.contents[name], prepared.inputs[name])
+    result = prober.work(unit, place, act, spec=spec)
+    if isinstance(result, Failed):
+        return replace(result, started=False)
+    return result
 
 
 def _without_references(value: Any) -> Any:
+    """Drop the references from a spec, because their producers may have no outputs yet."""
     if isinstance(value, Mapping):
         return {key: _without_references(item) for key, item in value.items() if not is_reference(item)}
     if isinstance(value, list):

@@ -73,11 +73,10 @@ class PolicyCheck(Struct, frozen=True):
     def _check(
         self, version: PolicyVersion, document: bytes, context: UnitContext, without_credentials: PolicyOutcome
     ) -> tuple[PolicyOutcome, str]:
+        """Return one policy's outcome and its masked output."""
         policy = version.policy
         output = _Output(context.sink)
-        is_ambiguous = sum(each.policy.name == policy.name for each in self.versions) > 1
-        origin = f" from {version.origin}" if is_ambiguous else ""
-        context.sink(f"Checking policy {policy.name}{origin}")
+        context.sink(f"Checking policy {self._label(version)}")
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.ending_with(error.diagnostic.message)
         admitted = admit_unit(policy.spec, self.invocation.workspace.environ, self.invocation.secrets)
@@ -86,14 +85,27 @@ class PolicyCheck(Struct, frozen=True):
             context.masker.hide_variables(likely_secrets(admitted.variables))
         if missing := admitted.failure():
             return without_credentials, output.ending_with(missing.message)
+        return self._run_program(version, document, context, admitted, output)
+
+    def _label(self, version: PolicyVersion) -> str:
+        """Return a policy's name, with its origin if several versions of it are checked."""
+        name = version.policy.name
+        namesakes = [each for each in self.versions if each.policy.name == name]
+        return f"{name} from {version.origin}" if len(namesakes) > 1 else name
+
+    def _run_program(
+        self, version: PolicyVersion, document: bytes, context: UnitContext, admitted: Admitted, output: "_Output"
+    ) -> tuple[PolicyOutcome, str]:
+        policy = version.policy
         try:
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
                 place = version.place(self.invocation.workspace)
                 checkout = slot.prepare(place, check_filters=policy.files is not None)[MAIN]
                 own = self._context(context, admitted, checkout, temporary, output.add)
                 own.deadline = min(time.monotonic() + policy.timeout.total_seconds(), context.deadline or math.inf)
-                (temporary / "plan.json").touch(mode=0o600)
-                (temporary / "plan.json").write_bytes(document)
+                plan_file = temporary / "plan.json"
+                plan_file.touch(mode=0o600)  # the plan contains sensitive values
+                plan_file.write_bytes(document)
                 argv = arguments(policy.spec["command"])
                 result = own.run(with_script_file(argv, temporary))
         except (NylError, OSError) as problem:
@@ -104,8 +116,9 @@ class PolicyCheck(Struct, frozen=True):
             return PolicyOutcome.PASS, output.ending_with("")
         if result.timed_out and own.deadline == context.deadline:
             reason = f"the unit's timeout expired while {argv[0]} ran"
-        silent = "" if output.text else f"{argv[0]} exited with code {result.exit_code}"
-        return PolicyOutcome.FAIL, output.ending_with(reason or silent)
+        if not reason and not output.text:
+            reason = f"{argv[0]} exited with code {result.exit_code}"
+        return PolicyOutcome.FAIL, output.ending_with(reason or "")
 
     def _context(
         self, unit: UnitContext, admitted: Admitted, checkout: Path, temporary: Path, sink: Callable[[str], None]

@@ -30,17 +30,21 @@ class Rechecks(Struct, frozen=True):
     @property
     def timeout(self) -> timedelta:
         """The time that the rechecks may take, even if they have to share one slot."""
-        return sum((self.prepared.units[name].rendered.timeout for name in self.names), timedelta())
+        timeouts = (self.prepared.units[name].rendered.timeout for name in self.names)
+        return sum(timeouts, timedelta())
 
     def run(self) -> None:
         """Check the units in parallel, add the results to the ledger, and resolve the units' consumers again."""
         outcomes = self.executor.map(self._check, self.names)
         now = self.executor.invocation.workspace.clock.now()
+        rechecked = self.resolver.ledger.rechecked
         for name, outcome in outcomes.items():
             if isinstance(outcome, Failed):
                 self.executor.warnings.append(self._warning(name, outcome))
-            reported = {} if isinstance(outcome, Failed) else outcome.attestations
-            self.resolver.ledger.rechecked[name] = driver_results(reported, now)
+                # An empty entry leaves the attestations outdated, and keeps this run from repeating the check forever.
+                rechecked[name] = driver_results({}, now)
+            else:
+                rechecked[name] = driver_results(outcome.attestations, now)
         self.resolver.renew(self.names)
 
     def _check(self, name: str) -> VerifyOutcome:

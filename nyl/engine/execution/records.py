@@ -42,11 +42,7 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.snapshot import former_names
-from nyl.units.outcomes import (
-    Failed,
-    Succeeded,
-    Uncertain,
-)
+from nyl.units.outcomes import Failed, Succeeded, Uncertain
 
 
 class RunFacts(Struct, frozen=True):
@@ -72,7 +68,10 @@ class RunFacts(Struct, frozen=True):
 
     def locate_secrets(self, values: Data) -> SecretRanges:
         """Return the positions of the known GitHub secrets in values that are about to be stored."""
-        if not (values and (secrets := self.secret_values())):
+        if not values:
+            return {}
+        secrets = self.secret_values()
+        if not secrets:
             return {}
         from nyl.core.masking import secret_ranges
 
@@ -92,9 +91,11 @@ def desired_document(
     assert resolution.resolved_spec is not None
     assert resolution.inputs is not None
     rendered = unit.rendered
-    uid = (recorded.unit.uid if recorded else None) or new_id()
+    uid = recorded.unit.uid if recorded else None
+    # A new incarnation must not inherit the resources or names of one that was torn down.
+    continued = recorded if uid else None
     document = DesiredUnit(
-        unit=UnitIdentity(facts.environment, unit.name, uid, rendered.api_version, rendered.kind),
+        unit=UnitIdentity(facts.environment, unit.name, uid or new_id(), rendered.api_version, rendered.kind),
         lifecycle=LifecycleState.ACTIVE,
         source_commit=facts.source_commit,
         source_revision=facts.source_revision,
@@ -105,10 +106,13 @@ def desired_document(
         provenance=resolution.provenance,
         readiness=resolution.readiness,
         extra=recorded.extra if recorded else {},
-        claims=recorded.claims if recorded and recorded.unit.uid else None,
-        former_names=former_names(recorded) if recorded and recorded.unit.uid else (),
+        claims=continued.claims if continued else None,
+        former_names=former_names(continued) if continued else (),
     )
-    return recorded if recorded is not None and _equivalent(recorded, document) else document
+    if recorded is not None and _equivalent(recorded, document):
+        # Otherwise each later commit to the producers' state would rewrite the document.
+        return recorded
+    return document
 
 
 def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
@@ -122,7 +126,7 @@ def changed_without_running(
     """Return whether a current unit's document or step scripts have changed, or its snapshot was committed."""
     if recorded is None:
         return False
-    if (recorded.spec, recorded.resolved_spec) != (document.spec, document.resolved_spec):
+    if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
     if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
         return True
@@ -144,8 +148,10 @@ def _current_scripts(
     found = {}
     for name, resolution in resolutions.items():
         is_current = resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped
+        if not is_current or name in ledger.results:
+            continue
         recorded = ledger.snapshot.desired.get(name)
-        if recorded and is_current and prepared.units[name].is_script and name not in ledger.results:
+        if recorded and prepared.units[name].is_script:
             found[name] = recorded
     return found
 
@@ -294,11 +300,8 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 
 def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
     """Compare two documents, ignoring the commit or run from which their producers' receipts were read."""
-    same = (
-        replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
-        == document
-    )
-    return same and _receipts(recorded.provenance) == _receipts(document.provenance)
+    comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
+    return comparable == document and _receipts(recorded.provenance) == _receipts(document.provenance)
 
 
 def _receipts(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:

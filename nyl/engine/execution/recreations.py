@@ -32,7 +32,7 @@ def recreation_warnings(
         if resolutions[name].status in _RUNS_ANYWAY:
             continue
         for producer in created.intersection(unit.needs):
-            if _has_result_for_former(unit, producer, ledger):
+            if _ran_against_former(unit, producer, ledger):
                 consumers[producer].append(unit)
     for producer in sorted(consumers):
         yield _warning(ledger.snapshot.environment, producer, consumers[producer])
@@ -44,22 +44,34 @@ def _is_created(name: str, ledger: Ledger) -> bool:
     after = ledger.observed_of(name)
     if after is None or after.receipt is None:
         return False
-    return before is None or before.receipt is None or before.unit.uid != after.unit.uid
+    if before is None or before.receipt is None:
+        return True
+    return before.unit.uid != after.unit.uid
 
 
-def _has_result_for_former(consumer: CheckedUnit, producer: str, ledger: Ledger) -> bool:
-    """Return whether a consumer already used the producer before this run, and has the same receipt as then."""
+def _ran_against_former(consumer: CheckedUnit, producer: str, ledger: Ledger) -> bool:
+    """Return whether a consumer last ran against the producer's former incarnation, and will not run again."""
     environment = ledger.snapshot.environment
+    address = UnitAddress(producer)
     recorded = ledger.snapshot.desired.get(consumer.name)
-    before = ledger.snapshot.observed.get(consumer.name)
-    after = ledger.observed_of(consumer.name)
-    if not (recorded and before and before.receipt and after and after.receipt == before.receipt):
+    if recorded is None or not _keeps_receipt(consumer.name, ledger):
         return False
-    if UnitAddress(producer) in (each.seen_from(environment) for each in rerun_dependencies(consumer.rendered.spec)):
+    rerun_after = (each.seen_from(environment) for each in rerun_dependencies(consumer.rendered.spec))
+    if address in rerun_after:
+        # With `rerun: true`, the producer's new receipt changes the consumer's execution key.
         return False
     # A consumer that has only now been made to depend on a new unit has lost nothing.
     used = (UnitAddress(each.unit, each.environment).seen_from(environment) for each in declared_producers(recorded))
-    return UnitAddress(producer) in used
+    return address in used
+
+
+def _keeps_receipt(name: str, ledger: Ledger) -> bool:
+    """Return whether a unit had a receipt before this run, and still has the same one."""
+    before = ledger.snapshot.observed.get(name)
+    if before is None or before.receipt is None:
+        return False
+    after = ledger.observed_of(name)
+    return after is not None and after.receipt == before.receipt
 
 
 def _warning(environment: str, producer: str, consumers: list[CheckedUnit]) -> Diagnostic:

@@ -12,7 +12,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unblocked
-from nyl.engine.execution.claims import ClaimGuard
+from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.records import (
     RunFacts,
     approval_of,
@@ -84,18 +84,24 @@ class Executions(Struct, frozen=True):
             return []
         names = [name for name in self.resolver.ready(self.only) if name not in ended]
         if names and self.claims:
-            resolutions = self.resolver.resolutions
-            pending = {name for name, resolution in resolutions.items() if not resolution.decision.readable}
-            pending &= self.only or pending
-            self.claims.preload((self.units[name] for name in pending), self.facts.source_commit)
+            self.claims.preload(self._may_run(), self.facts.source_commit)
         return names
+
+    def _may_run(self) -> Iterator[CheckedUnit]:
+        """Yield the selected units without a current receipt, including those that still wait for a producer."""
+        for name, resolution in self.resolver.resolutions.items():
+            is_selected = not self.only or name in self.only
+            if is_selected and not resolution.decision.readable:
+                yield self.units[name]
 
     def advance(self, name: str) -> Unblocked:
         """Resolve a unit and the consumers that waited only for it."""
         decisions, evaluations = self.resolver.advance(name)
         unblocked = Unblocked(deferred=evaluations)
         for unit, decision in decisions.items():
-            if decision.inspecting or (self.only is not None and unit not in self.only):
+            is_selected = self.only is None or unit in self.only
+            # An uncertain unit must be inspected first, or the execution could repeat effects that were applied.
+            if decision.inspecting or not is_selected:
                 continue
             if decision.status is DecisionStatus.READY:
                 unblocked.ready.append(unit)
@@ -115,7 +121,8 @@ class Executions(Struct, frozen=True):
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
         self._previous[name] = recorded
-        document = with_secret_ranges(self.facts, desired_document(self.facts, unit, resolution, recorded))
+        document = desired_document(self.facts, unit, resolution, recorded)
+        document = with_secret_ranges(self.facts, document)
         document = start_record(document, recorded, observed)
         previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous is not None:
@@ -126,14 +133,13 @@ class Executions(Struct, frozen=True):
         decision = resolution.decision
         allowed = allowed_change(decision.approval, decision.limit)
         receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
-        return Started(
-            self.facts.environment,
-            unit,
-            document,
-            decision,
-            lambda: _retryable_if_unstarted(failure or self.execute(unit, document, receipt, allowed)),
-            changes_of(unit, resolution, self.ledger),
-        )
+        changed = changes_of(unit, resolution, self.ledger)
+
+        def run() -> Outcome:
+            outcome = failure or self.execute(unit, document, receipt, allowed)
+            return _retryable_if_unstarted(outcome)
+
+        return Started(self.facts.environment, unit, document, decision, run, changed)
 
     def _reserve_claims(
         self, document: DesiredUnit, recorded: DesiredUnit | None, observed: ObservedUnit | None
@@ -151,22 +157,28 @@ class Executions(Struct, frozen=True):
                 return replace(document, claims=request.reserved), None
         return document, None
 
+    def _claim_request(self, name: str) -> Request | None:
+        return self.claims.requests.get(name) if self.claims else None
+
     def _is_refused(self, name: str) -> bool:
-        request = self.claims.requests.get(name) if self.claims else None
+        request = self._claim_request(name)
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
         name = ended.unit
         result = self._result(ended)
-        request = self.claims.requests.get(name) if self.claims else None
+        request = self._claim_request(name)
         if request is not None:
             result = replace(result, observed=request.with_owner(result.observed))
         if isinstance(ended.outcome, Failed) and not ended.outcome.started:
             observed = self.ledger.observed_of(name)
             self.ledger.desired[name] = without_start(ended.started.document, self._previous[name], observed)
             return result
-        if request and (request.confirmed or isinstance(ended.outcome, Succeeded)):
+        if request is None:
+            return result
+        # A unit that fails after its claims were confirmed may have created resources, so it keeps the claims.
+        if request.confirmed or isinstance(ended.outcome, Succeeded):
             return replace(result, observed=replace(result.observed, claims=request.wanted))
         return result
 
@@ -182,7 +194,10 @@ class Executions(Struct, frozen=True):
         before = self.ledger.results.get(unit.name)
         recorded = self.ledger.observed_of(unit.name)
         condition = condition_checkpoint(self.facts, document, outcome, recorded, ended.ended_at)
-        return replace(condition, artifacts=before.artifacts, attestations=before.attestations) if before else condition
+        if before is None:
+            return condition
+        # This checkpoint replaces an earlier one of the same run, whose artifacts are not in the state yet.
+        return replace(condition, artifacts=before.artifacts, attestations=before.attestations)
 
     def renew(self, names: Iterable[str]) -> None:
         """Resolve the units and their dependents again."""
@@ -222,11 +237,15 @@ class Inspections(Struct):
     def ready(self, ended: Collection[str]) -> list[str]:
         """Return the units that can be inspected now, sorted by name."""
         names = [name for name in self.resolver.inspectable(self.only) if name not in ended]
-        documents = {name: self.ledger.desired_of(name) for name in names}
-        unread = [document for name, document in documents.items() if document is not None and name not in self._read]
+        documents = {}
+        for name in names:
+            document = self.ledger.desired_of(name)
+            if document is not None:
+                documents[name] = document
+        unread = [document for name, document in documents.items() if name not in self._read]
         if unread:
             self._read |= self.read(unread)
-        return [name for name, document in documents.items() if document is not None]
+        return list(documents)
 
     def advance(self, name: str) -> Unblocked:
         """Leave further inspections to `ready`, which may have to fetch their files."""
@@ -277,7 +296,8 @@ def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
     for name, ended in list(outcome.ended.items()):
         if not ended.started.decision.inspecting:
             continue
-        if not isinstance(ended.outcome, Succeeded) or resolver.resolutions[name].status is not DecisionStatus.CURRENT:
+        was_applied = isinstance(ended.outcome, Succeeded)
+        if not was_applied or resolver.resolutions[name].status is not DecisionStatus.CURRENT:
             del outcome.ended[name]
 
 
@@ -288,13 +308,14 @@ def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[
         yield inspections
         yield executions
         left = inspections.resolver.inspectable(inspections.only)
-        if left in ([], seen):
+        # The same units as in the last round could not start, and would keep this loop going forever.
+        if not left or left == seen:
             return
         seen = left
 
 
 def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
-    """An operator has no effects to check after such a failure, whatever the unit's recovery policy."""
+    """Let the next run retry a unit that failed before it started, because an operator has no effects to check."""
     if isinstance(outcome, Failed) and not outcome.started:
         return replace(outcome, retryable=True)
     return outcome
