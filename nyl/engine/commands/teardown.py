@@ -1,4 +1,11 @@
-"""`nyl teardown`: tear down recorded units on request, without rendering the project."""
+"""`nyl teardown`: tear down recorded units on request, without rendering the project.
+
+For example, `nyl teardown -e dev --unit db` records a request in the desired document of `db`, and then runs the same
+teardowns as a reconcile does. `removal/teardowns.py` explains where they can wait.
+
+A recorded request replaces --allow-teardown, so any later run continues it. That is intended for a teardown that waits
+for an approval or a hold. The request of a teardown that is refused is taken back.
+"""
 
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
@@ -87,17 +94,19 @@ def tear_down_environment(
     identity = commit_identity(workspace, request.author)
     with for_deletion(request.environment, "tear it down"):
         environment = environment_named(workspace, request.environment)
+    name = environment.name
     choice = request.approval
     copied = workspace.environ.get(COPIED_DIGESTS, "")
-    approvals = approvals_by_environment(choice.units, [environment.name], everything=choice.everything, copied=copied)
+    approvals = approvals_by_environment(choice.units, [name], everything=choice.everything, copied=copied)
+    # With --all, the units are not known until the state has been read.
     if not request.everything:
-        check_named(environment.name, approvals[environment.name], request.units)
+        check_named(name, approvals[name], request.units)
     approvers = find_approvers(workspace, identity, choice, approvals, lookup)
     watch_sources(workspace, [environment])  # The default branch may have newer policies than the checkout.
     invocation = Invocation.unrendered(workspace, identity, request.concurrency)
     with closing(invocation.sources):
-        name = environment.name
-        return TeardownRun(invocation, request, environment, approvals[name], approvers.get(name)).report()
+        run = TeardownRun(invocation, request, environment, approvals[name], approvers.get(name))
+        return run.report()
 
 
 class TeardownConclusion(Struct, frozen=True, dict=True):
@@ -114,20 +123,20 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     repeated: CommandLine | None = None
     """The command that continues the teardown. A reconcile would forget its options, and do other work too."""
     redeploy: CommandLine | None = None
+    """The command that deploys the environment again."""
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
         """The reports of the named and imported units, starting with those dispatched."""
-        rows = self.deletions.results(why_not_started(self.outcome))
-        reports = {name: _accept_held(row) for name, row in rows.items() if name in self.named}
+        results = self.deletions.results(why_not_started(self.outcome))
+        reports = {name: _accept_held(report) for name, report in results.items() if name in self.named}
         for name in sorted(self.ledger.takeover.touched - reports.keys()):
             reports[name] = self._imported(name)
         for name in sorted(self.named - reports.keys()):
-            document = self.ledger.desired_of(name)
-            kind = document.unit.kind if document else ""
-            reports[name] = UnitReport(name, kind, Result.HELD, detail="it has no incarnation", exit=Exit.OK)
-        first = [name for name in self.outcome.dispatched if name in reports]
-        return tuple(reports[name] for name in (*first, *sorted(reports.keys() - set(first))))
+            reports[name] = self._without_incarnation(name)
+        dispatched = [name for name in self.outcome.dispatched if name in reports]
+        others = sorted(reports.keys() - set(dispatched))
+        return tuple(reports[name] for name in (*dispatched, *others))
 
     @property
     def consumption(self) -> Consumption:
@@ -143,86 +152,102 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     def transition(self, runner: str, evaluated_at: Instant) -> Transition:
         """Build the transition, which is empty if nothing changed."""
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, {}))
-        ledger = self.ledger
         takeover = self.ledger.takeover
         body = summary(self.units, sorted(takeover.recovered), sorted(takeover.imported), self._summary_details)
-        transition = ledger_transition(ledger, self.facts, self.units, body, runner, evaluated_at)
-        return replace(transition, environment=self._environment_record) if transition.desired else transition
-
-    @property
-    def _environment_record(self) -> EnvironmentRecord | None:
-        """The environment's record, if it changes. Once no unit remains, the released ones must run again too."""
-        imported = imported_record(self.ledger)
-        record = imported or self.ledger.snapshot.environment_record
-        has_units = any(document.unit.uid for document in self.ledger.recorded.values())
-        if record is None or has_units or not record.former_units:
-            return imported
-        return replace(record, former_units=tuple(each for each in record.former_units if each.moved_to))
+        transition = ledger_transition(self.ledger, self.facts, self.units, body, runner, evaluated_at)
+        # A teardown that changes no unit must not write a commit only for the environment's record.
+        if not transition.desired:
+            return transition
+        return replace(transition, environment=self._environment_record())
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
-        environment = self.facts.environment
-        snapshot = self.ledger.snapshot
         takeover = self.ledger.takeover
-        rows = (row for row in self.units if row.unit not in self.deletions.failed_before_start)
         return replace(
-            landed_section(environment, snapshot, landed),
+            landed_section(self.facts.environment, self.ledger.snapshot, landed),
             units=self.units,
             run=self.facts.run,
             source=self.facts.source_commit,
             imported=tuple(sorted(takeover.imported)),
             recovered=tuple(sorted(takeover.recovered)),
             details=self._summary_details,
-            diagnostics=(
-                *takeover.warnings,
-                *(moved_warning(self.ledger, name) for name in self.ledger.look_alikes),
-                *deletion_warnings(environment, self.deletions, self.repeated),
-                *condition_warnings(environment, rows, request=self.repeated),
-                *extra,
-            ),
+            diagnostics=(*self._warnings(), *extra),
             redeploy=self.redeploy,
         )
 
+    def _warnings(self) -> Iterator[Diagnostic]:
+        environment = self.facts.environment
+        yield from self.ledger.takeover.warnings
+        for name in self.ledger.look_alikes:
+            yield moved_warning(self.ledger, name)
+        yield from deletion_warnings(environment, self.deletions, self.repeated)
+        # `deletion_warnings` has already reported the teardowns that failed before they destroyed anything.
+        reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]
+        yield from condition_warnings(environment, reports, request=self.repeated)
+
+    def _environment_record(self) -> EnvironmentRecord | None:
+        """Return the environment's record if it changes."""
+        imported = imported_record(self.ledger)
+        if any(document.unit.uid for document in self.ledger.recorded.values()):
+            return imported
+        record = imported or self.ledger.snapshot.environment_record
+        if record is None or not record.former_units:
+            return imported
+        # No unit remains. A new deployment must run the released units again, instead of restoring their receipts.
+        moved = tuple(former for former in record.former_units if former.moved_to)
+        return replace(record, former_units=moved)
+
     @cached_property
     def _summary_details(self) -> dict[str, object]:
-        request = {"requested": {"by": self.requested.by, "reason": self.requested.reason}}
-        waiting = {"teardownRequested": self._recorded_requests} if self._recorded_requests else {}
         takeover = self.ledger.takeover
-        breaks = describe_breaks(takeover.breaks)
-        audit = audit_details(self.facts, self.outcome.ended, takeover.approvals)
-        holds = {"held": sorted(self.ledger.holds)} if self.ledger.holds else {}
-        details = {**self.details, **breaks, **audit}
-        return {**request, **waiting, **details, **self.deletions.details, **holds}
+        details: dict[str, object] = {"requested": {"by": self.requested.by, "reason": self.requested.reason}}
+        held_requests = [name for name in sorted(self.named) if self._is_held_with_request(name)]
+        if held_requests:
+            details["teardownRequested"] = held_requests
+        details.update(self.details)
+        details.update(describe_breaks(takeover.breaks))
+        details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
+        details.update(self.deletions.details)
+        if self.ledger.holds:
+            details["held"] = sorted(self.ledger.holds)
+        return details
 
-    @property
-    def _recorded_requests(self) -> list[str]:
-        """The held units whose teardown was requested but not started."""
-        return [
-            name
-            for name in sorted(self.named)
-            if (document := self.ledger.desired_of(name)) is not None
-            and document.lifecycle is LifecycleState.HELD
-            and document.deletion is not None
-        ]
+    def _is_held_with_request(self, name: str) -> bool:
+        document = self.ledger.desired_of(name)
+        if document is None:
+            return False
+        return document.lifecycle is LifecycleState.HELD and document.deletion is not None
+
+    def _without_incarnation(self, name: str) -> UnitReport:
+        """Report a named unit that has nothing to tear down, which is not a failure."""
+        document = self.ledger.desired_of(name)
+        kind = document.unit.kind if document else ""
+        return UnitReport(name, kind, Result.HELD, detail="it has no incarnation", exit=Exit.OK)
 
     def _imported(self, name: str) -> UnitReport:
+        """Report a unit that a dead run changed."""
         ledger = self.ledger
         document = ledger.desired_of(name) or ledger.snapshot.desired.get(name)
+        kind = document.unit.kind if document else ""
         observed = ledger.observed_of(name)
-        removed = name in ledger.dropped
-        has_receipt = observed is not None and observed.receipt is not None
-        report = imported_report(
-            name,
-            document.unit.kind if document else "",
-            observed,
-            Result.REMOVED if removed else Result.PENDING_TEARDOWN,
-            imported=name in ledger.takeover.imported and has_receipt and not removed,
-        )
-        return report if report.verdict is Result.FAILED else replace(report, category=None, retryable=None)
+        if name in ledger.dropped:
+            report = imported_report(name, kind, observed, Result.REMOVED, imported=False)
+        else:
+            has_receipt = observed is not None and observed.receipt is not None
+            is_imported = has_receipt and name in ledger.takeover.imported
+            report = imported_report(name, kind, observed, Result.PENDING_TEARDOWN, imported=is_imported)
+        if report.verdict is Result.FAILED:
+            return report
+        return replace(report, category=None, retryable=None)
 
 
 class TeardownRun(Run):
     """Tears down the requested units of one environment."""
+
+    # These depend on the state, which is read under the lease. `_resolve` sets them before the other steps run.
+    _ledger: Ledger
+    _units: frozenset[str]
+    _lifecycle: LifecycleWork
 
     def __init__(
         self,
@@ -243,51 +268,41 @@ class TeardownRun(Run):
         self._environment = environment
         self._approvals = approvals
         self._approver = approver
-        now = workspace.clock.now()
-        self._intent = TeardownIntent(
-            TeardownRequested(str(identity), now, request.reason or "teardown", request.confirm_removed),
-            everything=request.everything,
-            hold=request.hold,
-        )
+        reason = request.reason or "teardown"
+        requested = TeardownRequested(str(identity), workspace.clock.now(), reason, request.confirm_removed)
+        self._intent = TeardownIntent(requested, everything=request.everything, hold=request.hold)
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         # Without rendering, it is unknown whether a dead run's units are still selected. They are imported as that
         # run recorded them, and the next reconcile applies the ownership set.
-        ledger = self._ledger = load_ledger(self._transaction.store, snapshot, {}, self._workspace.clock.now())
-        self._units = self._select_units(ledger)
-        request = self._request
+        self._ledger = load_ledger(self._transaction.store, snapshot, {}, self._workspace.clock.now())
+        self._units = self._select_units(self._ledger)
         facts = self._facts(snapshot)
-        permissions = Permissions(
-            allow_dependents=request.allow_dependents,
-            allow_incomplete=request.allow_incomplete,
-            stops_at_waits=request.fail_fast,
-        )
-        owned = owned_kinds(ledger.recorded)
-        self._lifecycle = lifecycle_work(self._invocation.states, facts, permissions, owned, executor)
-        commits = partial(current_commits, self._workspace, self._environment, ledger)
-        self._lifecycle.obey_exclusions(self._workspace, self._environment, commits)
-        if request.everything:
-            source = self._recorded.source_commit
-            check_decommission(self._workspace, self._environment, ledger, self._lifecycle.kinds, source)
-            self._lifecycle.disown(ledger.look_alikes)
-        self._bind_approvals(ledger, self._units, self._lifecycle)
+        self._lifecycle = self._create_lifecycle(self._ledger, facts, executor)
+        self._bind_approvals()
         return facts
 
     def _rebase(self, snapshot: StateSnapshot) -> None:
-        ledger = self._ledger = self._ledger.overlay(snapshot)
-        for name in self._units - set(self._outcome.dispatched) - ledger.takeover.touched:
-            ledger.desired.pop(name, None)
-            ledger.dropped.discard(name)
+        self._ledger = self._ledger.overlay(snapshot)
+        # The newer state may hold a unit that has not started, so `_teardowns` records its request again.
+        unstarted = self._units - set(self._outcome.dispatched) - self._ledger.takeover.touched
+        for name in unstarted:
+            self._ledger.desired.pop(name, None)
+            self._ledger.dropped.discard(name)
 
     def _teardowns(self) -> Iterator[Agenda]:
         before = dict(self._ledger.desired)
-        self._record_requests(self._ledger, self._units, self._lifecycle)
+        self._record_requests()
+        # --all obeys Retain and includes every consumer, so it overrides nothing that deserves a warning.
         if not self._request.everything:
             self._announce(request_warnings(self._ledger, self._units))
         teardowns = self._lifecycle.agenda(self._ledger, self._units)
         yield teardowns
+        # A refused teardown whose request stayed in the state would start by itself in a later reconcile. After a
+        # withheld `-target`, for example, that reconcile would destroy the whole module.
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied or ended.is_misunderstood]
-        self._ledger.take_back(rejected_teardowns(teardowns.decide(), denied), before)
+        rejected = rejected_teardowns(teardowns.decide(), denied)
+        self._ledger.take_back(rejected, before)
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)
@@ -306,69 +321,94 @@ class TeardownRun(Run):
             redeploy=redeploy_command(self._environment, self._ledger.snapshot),
         )
 
-    def _announce(self, warnings: Iterable[Diagnostic]) -> None:
-        """Show warnings before the first teardown starts. The report repeats them, for readers without the progress."""
-        for warning in warnings:
-            if warning not in self._warnings:
-                self._warnings.append(warning)
-                self._workspace.listener(Step(self._name, warning.message, is_lasting=True))
+    def _select_units(self, ledger: Ledger) -> frozenset[str]:
+        """Return the units to tear down. Raises NYL-UNIT-UNKNOWN."""
+        recorded = ledger.recorded
+        if self._request.everything:
+            return frozenset(recorded)
+        named = frozenset(self._request.units)
+        # A killed teardown may have removed a unit already. Repeating its command must not fail for that unit.
+        unknown = unknown_units(named - ledger.takeover.removed, recorded)
+        if unknown:
+            raise no_such_unit(self._name, unknown[0], recorded)
+        return named
 
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:
         commit = self._transaction.source_commit
         record = snapshot.environment_record
+        # Without --source, the teardown uses no files of the checkout, so it names the deployed commit instead.
         if self._request.source is None and record is not None:
             commit = record.source_commit
         run = self._transaction.run
         reason = self._request.reason or ""
         return RunFacts(self._name, run, commit, commit, snapshot.desired_commit, OPERATION, reason, self._approver)
 
-    def _select_units(self, ledger: Ledger) -> frozenset[str]:
-        """Return the units to tear down. Raises NYL-UNIT-UNKNOWN."""
-        request = self._request
-        recorded = ledger.recorded
-        if request.everything:
-            return frozenset(recorded)
-        named = frozenset(request.units)
-        for unit in unknown_units(named - ledger.takeover.removed, recorded):
-            raise no_such_unit(self._name, unit, recorded)
-        return named
+    def _create_lifecycle(self, ledger: Ledger, facts: RunFacts, executor: UnitExecutor) -> LifecycleWork:
+        """Create the run's deletions, with the ownership set that the state records."""
+        workspace = self._workspace
+        environment = self._environment
+        permissions = Permissions(
+            allow_dependents=self._request.allow_dependents,
+            allow_incomplete=self._request.allow_incomplete,
+            stops_at_waits=self._request.fail_fast,
+        )
+        lifecycle = lifecycle_work(self._invocation.states, facts, permissions, owned_kinds(ledger.recorded), executor)
+        lifecycle.obey_exclusions(workspace, environment, partial(current_commits, workspace, environment, ledger))
+        if self._request.everything:
+            # The state lacks a Retain that was committed after the last reconcile.
+            check_decommission(workspace, environment, ledger, lifecycle.kinds, self._recorded.source_commit)
+            # A script that is spared for its twin gets no request. It counts as removed from the source instead.
+            lifecycle.disown(ledger.look_alikes)
+        return lifecycle
 
-    def _record_requests(self, ledger: Ledger, named: frozenset[str], lifecycle: LifecycleWork) -> None:
-        """Record the teardown request on every named unit. Raises NYL-TEARDOWN-UNSUPPORTED."""
-        for name, document in lifecycle.record_requests(ledger, named & ledger.recorded.keys(), self._intent).items():
-            tears_down = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
-            if tears_down and not lifecycle.kinds.tears_down(document):
+    def _bind_approvals(self) -> None:
+        """Bind approvals to the recorded incarnations. Raises NYL-APPROVAL-INVALID."""
+        leaving = {name: document for name, document in self._ledger.recorded.items() if name in self._units}
+
+        def reports_digest(unit: str) -> bool:
+            return self._lifecycle.kinds.reports_digest(leaving[unit])
+
+        bound = bind_approvals(self._approvals, Approvable(self._name, leaving=leaving, reports_digest=reports_digest))
+        self._warnings += bound.warnings
+        self._lifecycle.approve(bound.teardowns)
+
+    def _record_requests(self) -> None:
+        """Record the teardown request on every selected unit. Raises NYL-TEARDOWN-UNSUPPORTED."""
+        ledger = self._ledger
+        requested = self._lifecycle.record_requests(ledger, self._units & ledger.recorded.keys(), self._intent)
+        for name, document in requested.items():
+            needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
+            # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
+            if needs_teardown and not self._lifecycle.kinds.tears_down(document):
                 raise _unsupported(self._name, name, document.unit.kind)
         if self._intent.everything:
             ledger.desired.update(self._hold_undeployed(ledger))
 
-    def _bind_approvals(self, ledger: Ledger, named: frozenset[str], lifecycle: LifecycleWork) -> None:
-        """Bind approvals to the recorded incarnations. Raises NYL-APPROVAL-INVALID."""
-        leaving = {name: document for name, document in ledger.recorded.items() if name in named}
-        kinds = lifecycle.kinds
-        approvable = Approvable(
-            self._name, leaving=leaving, reports_digest=lambda unit: kinds.reports_digest(leaving[unit])
-        )
-        bound = bind_approvals(self._approvals, approvable)
-        self._warnings += bound.warnings
-        lifecycle.approve(bound.teardowns)
-
     def _hold_undeployed(self, ledger: Ledger) -> dict[str, DesiredUnit]:
-        """Hold the owned units that never had an incarnation, so that no later run creates them."""
+        """Return held documents for the owned units that never ran, so that no later run creates them."""
         record = ledger.snapshot.environment_record
-        request = self._intent.requested
         if record is None:
             return {}
-        hold = Hold(request.by, request.at, request.reason)
+        requested = self._intent.requested
+        hold = Hold(requested.by, requested.at, requested.reason)
         declared = DeclaredKinds(record.source_commit, {})
-        return {
-            name: hold_unrecorded_unit(self._name, name, hold, declared)
-            for name in record.ownership
-            if ledger.desired_of(name) is None and name not in ledger.dropped
-        }
+        held = {}
+        for name in record.ownership:
+            if ledger.desired_of(name) is None and name not in ledger.dropped:
+                held[name] = hold_unrecorded_unit(self._name, name, hold, declared)
+        return held
+
+    def _announce(self, warnings: Iterable[Diagnostic]) -> None:
+        """Show warnings before the first teardown starts. The report repeats them, for readers without the progress."""
+        for warning in warnings:
+            if warning in self._warnings:  # `_teardowns` runs again after a conflict with another writer
+                continue
+            self._warnings.append(warning)
+            self._workspace.listener(Step(self._name, warning.message, is_lasting=True))
 
 
 def _repeated(request: TeardownRequest) -> CommandLine:
+    """Return the command that repeats a request, without its approvals."""
     return command(
         "teardown",
         request.environment,
@@ -383,7 +423,9 @@ def _repeated(request: TeardownRequest) -> CommandLine:
 
 def _accept_held(unit: UnitReport) -> UnitReport:
     """Treat a held unit as successful, because recording the request is all that a teardown can do."""
-    return replace(unit, exit=Exit.OK) if unit.verdict is Result.HELD else unit
+    if unit.verdict is Result.HELD:
+        return replace(unit, exit=Exit.OK)
+    return unit
 
 
 def _unsupported(environment: str, unit: str, kind: str) -> NylError:
