@@ -19,7 +19,7 @@ from nyl.engine.rules.permissions import LimitExceeded, Permission
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import Permissions, TeardownIntent, TeardownStatus
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import Attempts, LifecycleState, Work
+from nyl.state.model.documents import Attempts, Deletion, DeletionIntent, DeletionReason, LifecycleState, Work
 from nyl.units.outcomes import Failed, FailureCategory, Waiting
 from tests.engine.builders import (
     COMMAND,
@@ -48,9 +48,11 @@ def agenda(estate: Estate, permissions: Permissions = ALLOWED, only: Any = None,
     return work.agenda(ledger, only)
 
 
-def requested(estate: Estate, names: Iterable[str] = (), permissions: Permissions = ALLOWED) -> Teardowns:
+def requested(
+    estate: Estate, names: Iterable[str] = (), permissions: Permissions = ALLOWED, **fields: Any
+) -> Teardowns:
     """Return the teardowns of `nyl teardown` for some units, or with --all."""
-    work = work_of(estate, permissions)
+    work = work_of(estate, permissions, **fields)
     ledger = estate.ledger()
     work.record_requests(ledger, names or ledger.recorded, TeardownIntent(REQUEST, everything=not names))
     return work.agenda(ledger)
@@ -101,6 +103,21 @@ def test_a_producer_is_retained_only_after_the_next_push() -> None:
     assert (list(finish(teardowns, "top").deferred), teardowns.record.retained) == (["base"], {})
     assert teardowns.advance("base") == Unblocked()
     assert list(teardowns.record.retained) == ["base"]
+
+
+def test_a_producer_is_decided_again_as_soon_as_its_consumer_is_retained() -> None:
+    estate = left(removable("root"), removable("base", "root", deletionPolicy="Retain"), removable("top", "base"))
+    teardowns = agenda(estate)
+    teardowns.ready(())
+    finish(teardowns, "top")
+    assert (teardowns.advance("base"), statuses(teardowns)["root"]) == (Unblocked(), "has-dependents")
+
+
+def test_a_producer_stays_behind_a_consumer_whose_teardown_failed() -> None:
+    teardowns = agenda(pair(), FAIL_FAST)
+    teardowns.ready(())
+    assert finish(teardowns, "top", Failed(FailureCategory.EXECUTION, False, "it failed")) == Unblocked()
+    assert statuses(teardowns) == {"top": "failed", "base": "behind"}
 
 
 def test_an_unblocked_producer_is_checked_for_other_dependents() -> None:
@@ -250,6 +267,13 @@ def test_a_run_of_named_units_has_no_leaving_units(deletes: bool, names: list[st
     assert list(work_of(estate, deletes=deletes).outside(estate.ledger())) == names
 
 
+def test_a_held_unit_leaves_once_it_is_disowned() -> None:
+    estate = deployed(removable("a"), removable("b")).hold("a").hold("b")
+    work = work_of(estate)
+    work.disown({"a"})
+    assert list(work.outside(estate.ledger())) == ["a"]
+
+
 def test_a_repeated_request_writes_nothing() -> None:
     estate = deployed(removable("a"))
     estate.record(requested(estate, ["a"]).ledger.desired["a"])
@@ -329,6 +353,14 @@ def test_tearing_down_everything_spares_the_producers_of_a_retained_unit(permiss
     assert statuses(teardowns) == expected
 
 
+def test_a_kind_change_does_not_hide_a_consumer_that_keeps_its_resources() -> None:
+    estate = deployed(removable("base"), removable("top", "base", deletionPolicy="Retain"))
+    deletion = Deletion(DeletionReason.KIND_CHANGE, DeletionIntent.TEARDOWN)
+    estate.record(replace(estate.state.desired["base"], lifecycle=LifecycleState.DELETING, deletion=deletion))
+    teardowns = requested(estate, permissions=OVERRIDING)
+    assert (teardowns.ready(()), teardowns.record.allowed) == (["base"], {"base": ("top",)})
+
+
 def test_a_unit_without_a_teardown_protects_no_producer_when_everything_is_torn_down() -> None:
     teardowns = requested(deployed(removable("base"), unit("top", "base", dependsOn=["base"])))
     assert (teardowns.ready(()), list(teardowns.record.released)) == (["base"], ["top"])
@@ -362,24 +394,32 @@ def test_a_preview_is_only_noted_and_a_remaining_consumer_can_only_be_overridden
     assert (teardowns.record.previews, teardowns.record.overridable) == ({"a": ("pr-1",)}, {"c"})
 
 
+def test_a_dry_run_notes_no_preview_for_a_teardown_that_cannot_start() -> None:
+    teardowns = agenda(left(removable("a")), Permissions(), others=OtherEnvironments())
+    teardowns.preview()
+    assert teardowns.record.previews == {}
+
+
 @pytest.mark.parametrize(("permissions", "status"), [(ALLOWED, "has-producers"), (OVERRIDING, "release")])
 def test_a_retained_unit_stays_recorded_for_its_producer_in_another_environment(permissions: Any, status: str) -> None:
-    teardowns = requested(deployed(removable("a", deletionPolicy="Retain")), permissions=permissions)
-    teardowns.work.others = OtherEnvironments()
+    estate = deployed(removable("a", deletionPolicy="Retain"))
+    teardowns = requested(estate, permissions=permissions, others=OtherEnvironments())
     assert teardowns.decide()["a"].status.value == status
 
 
 class SharedWithItsBase:
-    """A preview whose units all name the resources of another environment."""
+    """A preview whose units, except `c`, name the resources of another environment."""
 
-    def is_shared(self, *_: object) -> bool:
-        return True
+    def is_shared(self, document: Any, *_: object) -> bool:
+        return document.unit.name != "c"
 
 
 def test_a_preview_releases_shared_resources_instead_of_tearing_them_down() -> None:
-    teardowns = agenda(left(removable("a"), removable("b", deletionPolicy="Retain")), preview=SharedWithItsBase())
+    estate = left(removable("a"), removable("b", deletionPolicy="Retain"), removable("c"))
+    teardowns = agenda(estate, preview=SharedWithItsBase())
     teardowns.decide()
-    assert teardowns.record.effects == {"a": LeavingEffect.RELEASE, "b": LeavingEffect.RETAIN}
+    expected = {"a": LeavingEffect.RELEASE, "b": LeavingEffect.RETAIN, "c": LeavingEffect.TEARDOWN}
+    assert teardowns.record.effects == expected
 
 
 # Files, claims and exclusions
@@ -398,8 +438,10 @@ class Claims:
     def establish(self, *_: object) -> None:
         self.calls.append("establish")
 
-    def request(self, document: Any, *_: object) -> "Claims":
+    def request(self, document: Any, *_: object) -> "Claims | None":
         self.calls.append(f"request {document.unit.name}")
+        if document.unit.name == "unclaimed":
+            return None
         self.error = HELD if document.unit.name == "b" else None
         return self
 
@@ -412,6 +454,10 @@ def test_a_teardown_requests_its_claims_once_and_stops_if_they_are_refused() -> 
     assert (teardowns.ready(()), statuses(teardowns)) == (["a"], {"a": "ready", "b": "broken", "c": "broken"})
     assert claims.calls == ["preload a", "preload b", "request a", "request b"]
     assert (teardowns.ready(()), claims.calls.count("request a")) == (["a"], 1)
+
+
+def test_a_unit_without_claims_starts() -> None:
+    assert agenda(left(removable("unclaimed")), claims=Claims()).ready(()) == ["unclaimed"]
 
 
 def test_unrecorded_claims_are_found_before_they_are_requested() -> None:
