@@ -1,20 +1,24 @@
 """Limit a run that is behind the tip of its branch to the work that the tip still wants.
 
 For example, one commit removes the unit `cache` and the next one restores it. If the first commit's job starts late,
-it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before any unit starts.
+it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before any unit starts, in one of two places:
 
-A job whose work no newer commit undoes continues. However, a unit that the tip changes again may not delete or replace
-resources, and if the tip is invalid, no unit may. `reviews.py` applies these limits.
+* `NewerTip._check_tip` stops the job if the tip undoes its work.
+* `NewerTip._check_history` stops it if any later commit did. Otherwise a change that was reverted and then attempted
+  in another way would be deployed in its first, rejected form.
+
+Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides.
+
+A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, a unit that the
+tip changes again may not delete or replace resources, and if the tip is invalid, no unit may. `reviews.py` applies
+these limits.
 """
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import cache, partial
 from itertools import pairwise
-from typing import Any
 
 from nyl.core.diagnostics import Diagnostic, NylError
-from nyl.core.pointers import get
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.branch_history import BranchHistory
@@ -23,7 +27,6 @@ from nyl.engine.prepare.environment import PreparedEnvironment, prepare_environm
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.unit_versions import UnitVersions
-from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.removal.removal_checks import deletion_policies
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.resolver import Resolver
@@ -40,16 +43,11 @@ from nyl.engine.rules.ancestry import (
     undone_work,
 )
 from nyl.engine.rules.attempts import last_success
-from nyl.engine.rules.decision import DecisionStatus, key_for_receipt
-from nyl.engine.rules.execution_key import (
-    dependency_keys,
-    with_dependency_keys,
-    without_reruns,
-)
+from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, is_permitted
 from nyl.engine.rules.reverted_lines import Changes, reverted_lines
-from nyl.engine.run.own_inputs import OwnInputs, own_inputs, unit_version
+from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
 
@@ -69,15 +67,9 @@ def check_tip(
     `only` lists the units that the run may execute. A run that is limited to some units deletes none.
     """
     ledger = resolver.ledger
-    statuses = {name: each.status for name, each in resolver.resolutions.items() if only is None or name in only}
-    # A blocked unit may run once a ready one has finished.
-    pending = (*_RUNS, DecisionStatus.BLOCKED) if any(status in _RUNS for status in statuses.values()) else ()
-    executions = [name for name, status in statuses.items() if status in pending]
-    deletions = {
-        name: document
-        for name, document in lifecycle.outside(ledger).items()
-        if not (only or ledger.is_held(name) or is_permitted(document))
-    }
+    executions = _pending_executions(resolver, only)
+    deletions = _pending_deletions(lifecycle, ledger, only)
+    # A run without work can do no harm, so it need not fetch the tip.
     if not (executions or deletions or ledger.renames):
         return None
     commit = newer_tip(invocation.workspace, own.prepared, ledger.snapshot)
@@ -87,6 +79,29 @@ def check_tip(
     tip = NewerTip(invocation, own, ledger, slots, commit)
     tip.check(executions, deletions, teardowns)
     return tip
+
+
+def _pending_executions(resolver: Resolver, only: frozenset[str] | None) -> list[str]:
+    """Return the units that the run may execute."""
+    statuses = {name: each.status for name, each in resolver.resolutions.items() if only is None or name in only}
+    if not any(status in _RUNS for status in statuses.values()):
+        return []
+    # A blocked unit may run once a ready one has finished.
+    return [name for name, status in statuses.items() if status in (*_RUNS, DecisionStatus.BLOCKED)]
+
+
+def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, only: frozenset[str] | None) -> dict[str, DesiredUnit]:
+    """Return the units that the run would tear down, retain or release because its source commit lacks them."""
+    leaving = lifecycle.outside(ledger)
+    if only:
+        return {}
+    deletions = {}
+    for name, document in leaving.items():
+        # A held unit stays, and a teardown that was started or requested no longer depends on the source commit.
+        if ledger.is_held(name) or is_permitted(document):
+            continue
+        deletions[name] = document
+    return deletions
 
 
 class NewerTip:
@@ -102,12 +117,14 @@ class NewerTip:
         self._slots = slots
         self._name = own.prepared.name
         self._source = own.prepared.source.commit
-        self._at = cache(self._load)
-        self._valid_at = cache(self._load_valid)
         self._versions = UnitVersions(invocation.workspace, self._name)
-        self._fingerprinted = cache(self._fingerprint_digest)
-        self._differs = cache(self._compare)
         self._error: NylError | None = None
+        """Why the tip is invalid."""
+        # Preparing a commit or running a fingerprint is slow, so each is done at most once.
+        self._inputs_at = cache(self._load)
+        self._valid_inputs_at = cache(self._load_if_valid)
+        self._digest_at = cache(self._fingerprint_digest)
+        self._differs = cache(self._compare_with_tip)
 
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the tip undoes any of this work, or a commit before it has reverted any.
@@ -117,7 +134,7 @@ class NewerTip:
         leaving = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
         self._check_tip(executions, leaving, teardowns)
         # A unit that runs only for a producer, for drift or for a retry has no change that a commit could revert.
-        changed = [name for name in executions if not self._is_deployed(self._own, name)]
+        changed = [name for name in executions if not self._own.is_deployed(name, self._ledger)]
         if changed or leaving or self._ledger.renames:
             self._check_history(changed, leaving)
 
@@ -135,150 +152,285 @@ class NewerTip:
     @property
     def deletion_refusal(self) -> str:
         """Why no unit may leave, or ""."""
-        return self._waits("is invalid") if self._error else ""
+        if self._error is None:
+            return ""
+        # An invalid tip does not show whether it still wants the unit.
+        return self._waits("is invalid")
 
     def destruction_refusal(self, unit: str) -> str:
         """Return why a unit must not delete or replace resources, or ""."""
-        if self._error is None and self._differs(UnitAddress(unit, self._name)):
+        if self._error is not None:
+            return self.deletion_refusal
+        # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
+        if self._differs(UnitAddress(unit, self._name)):
             return self._waits(f"differs from {self._source} in this unit or its producers")
-        return self.deletion_refusal
+        return ""
 
     def _waits(self, because: str) -> str:
         return f"it waits for the run of the newer commit {self.commit}, which {because}"
 
     def _check_tip(self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]) -> None:
+        """Stop the job if the tip undoes its work. If the tip is invalid, record the error instead."""
         try:
-            tip = self._at(self._name, self.commit)
+            tip = self._inputs_at(self._name, self.commit)
             declared = self._declarations(tip, teardowns)
         except NylError as error:
+            # A typo in a newer commit must not stop this one from being deployed.
             self._error = error
             return
         work = PendingWork({name: self._execution(name, tip) for name in executions}, leaving, self._ledger.renames)
         if tip is None:
             raise superseded_error(self._name, self._source, self.commit, [f"no longer declares {self._name}"])
-        undone = undone_work(work, declared)
-        if undone:
-            raise superseded_error(self._name, self._source, self.commit, undone)
+        self._stop_if_undone(work, declared, self.commit)
 
     def _check_history(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
-        """Look for a revert in each later commit. Declarations are read even if the rest of the project is invalid."""
+        """Stop the job if a later commit reverts its work. Declarations are read even in an invalid project."""
         history = BranchHistory(self._invocation.workspace, self._source, self.commit, self._input_files(changed))
         earlier = cache(partial(self._undeployed_commits, history))
-        own_former_names = _former_names(self._own.prepared)
         for index, commit in enumerate(history.later):
-            units = self._units_at(commit)
-            kinds = {name: (unit.api_version, unit.kind) for name, unit in units.items()}
-            former_names = {name for unit in units.values() for name in unit.former_names} - own_former_names
+            declared = self._declarations_at(commit)
             between = history.later[:index]
-            compared = {name: self._compare_at(commit, name, kinds.get(name), earlier, between) for name in changed}
-            executions = {name: execution for name, execution in compared.items() if execution}
-            work = PendingWork(executions, leaving, self._ledger.renames)
-            if undone := undone_work(work, TipUnits(kinds, former_names)):
-                raise superseded_error(self._name, self._source, commit, undone)
+            executions = {}
+            for name in changed:
+                execution = self._compare_at(commit, name, declared.kinds.get(name), earlier, between)
+                if execution is not None:
+                    executions[name] = execution
+            self._stop_if_undone(PendingWork(executions, leaving, self._ledger.renames), declared, commit)
+
+    def _stop_if_undone(self, work: PendingWork, declared: TipUnits, commit: str) -> None:
+        undone = undone_work(work, declared)
+        if undone:
+            raise superseded_error(self._name, self._source, commit, undone)
+
+    def _declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
+        """Return what the tip declares, and which of the units to be torn down it retains. Raises NylError."""
+        if tip is None:
+            return TipUnits({})
+        prepared = tip.prepared
+        workspace = self._invocation.workspace
+        # A later commit may have set `deletionPolicy: Retain` before another removed the unit again.
+        absent = [document for document in teardowns if document.unit.name not in prepared.units]
+        policies = deletion_policies(workspace, prepared.environment, self.commit, absent, self._source)
+        retained = {name for name, policy in policies.items() if policy is DeletionPolicy.RETAIN}
+        former_names = _former_names(prepared) - _former_names(self._own.prepared)
+        return TipUnits(prepared.kinds, former_names, retained)
+
+    def _declarations_at(self, commit: str) -> TipUnits:
+        """Return what a later commit declares, as far as its files can be read."""
+        units = self._units_at(commit)
+        kinds = {name: (unit.api_version, unit.kind) for name, unit in units.items()}
+        former_names = {name for unit in units.values() for name in unit.former_names}
+        return TipUnits(kinds, former_names - _former_names(self._own.prepared))
+
+    def _execution(self, name: str, later: OwnInputs | None) -> Execution:
+        """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared."""
+        return Execution(
+            self._own.prepared.kinds[name],
+            reverted=self._restored_to_deployed(name, later),
+            unchanged_at_source=self._own.is_deployed(name, self._ledger),
+            unchanged_at_tip=self._is_deployed(later, name),
+        )
+
+    def _restored_to_deployed(self, name: str, later: OwnInputs | None) -> tuple[str, ...]:
+        """Return the files and fields that the run would change, and that a later commit has as they are deployed."""
+        if later is None or later.prepared.kinds.get(name) != self._own.prepared.kinds[name]:
+            return ()
+        deployed = self._own.deployed_version(name, self._ledger)
+        if deployed is None:
+            return ()
+        return missing_changes(deployed, self._own.version(name), later.version(name))
 
     def _input_files(self, names: list[str]) -> set[str] | None:
         """Return the files of the units' deployed, new and tip versions, or None if a fingerprint may read any."""
-        if any(self._own.has_fingerprint(self._own.prepared.units[name]) for name in names):
+        if any(self._has_fingerprint(name) for name in names):
             return None
-        versions = [version for name in names for version in (self._own.version(name), self._deployed_version(name))]
-        # A revert may edit a file that was renamed after the source commit.
-        versions += [self._versions.version(name, self.commit) for name in names if name in self._units_at(self.commit)]
-        return {path for version in versions if version for _, path in version.files}
+        versions = []
+        for name in names:
+            versions.append(self._own.version(name))
+            deployed = self._own.deployed_version(name, self._ledger)
+            if deployed is not None:
+                versions.append(deployed)
+            # A revert may edit a file that was renamed after the source commit.
+            if name in self._units_at(self.commit):
+                versions.append(self._versions.version(name, self.commit))
+        return {path for version in versions for _, path in version.files}
 
     def _compare_at(
         self, commit: str, name: str, later_kind: Kind | None, earlier: Callable[[str], list[str]], between: list[str]
     ) -> Execution | None:
-        """Compare a changed unit with its version at a later commit. Return None if that cannot be a revert."""
+        """Compare a changed unit with its version at a later commit. Return None if that cannot be a revert.
+
+        `earlier` returns a unit's undeployed commits, which may need a fetch. `between` lists the commits after the
+        source commit and before `commit`.
+        """
         kind = self._own.prepared.kinds[name]
         if later_kind != kind:
-            return Execution(kind, False, False) if self._reverts_addition(commit, name) else None
+            if self._reverts_addition(commit, name):
+                return Execution(kind, unchanged_at_source=False, unchanged_at_tip=False)
+            return None
         source = self._versions.version(name, self._source)
         later = self._versions.version(name, commit)
-        digest = self._fingerprinted(commit, name)
-        has_other_digest = digest not in (None, self._fingerprinted(self._source, name))
+        digest = self._digest_at(commit, name)
+        has_other_digest = digest not in (None, self._digest_at(self._source, name))
         if later == source and not has_other_digest:
             return None
-        if has_other_digest and any(self._fingerprinted(each, name) == digest for each in earlier(name)):
+        # A fingerprint does not name its files, so a revert shows as the return of an earlier digest.
+        if has_other_digest and any(self._digest_at(each, name) == digest for each in earlier(name)):
             return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
-        versions = [self._versions.version(name, each) for each in earlier(name) if name in self._units_at(each)]
-        if self._is_new(name):
-            versions.append(UnitVersion())
+        earlier_versions = self._earlier_versions(name, earlier(name))
         # The receipt also covers a deployed version that is not among the earlier commits, such as a hotfix.
-        execution = self._execution(name, self._valid_at(commit))
-        reverted = execution.reverted or reverted_changes(versions, source, later)
-        return replace(execution, reverted=reverted or self._reverted_lines(name, earlier(name), between, commit))
-
-    def _reverted_lines(self, name: str, earlier: list[str], between: list[str], commit: str) -> tuple[str, ...]:
-        """Return the files and fields in which a commit undoes the lines of an undeployed commit.
-
-        Any file may be an input of a unit with a fingerprint, if it was changed together with the unit's digest.
-        """
-        has_fingerprint = self._own.has_fingerprint(self._own.prepared.units[name])
-
-        def is_readable(each: str) -> bool:
-            return self._fingerprinted(each, name) is not None if has_fingerprint else name in self._units_at(each)
-
-        def changes_unit(before: str, after: str) -> bool:
-            return not has_fingerprint or self._fingerprinted(before, name) != self._fingerprinted(after, name)
-
-        def version(each: str) -> UnitVersion:
-            declared = self._versions.version(name, each)
-            return replace(declared, files=self._versions.whole_tree(each).files) if has_fingerprint else declared
-
-        previous = next(filter(is_readable, reversed(between)), self._source)
-        if not (is_readable(commit) and changes_unit(previous, commit)):
-            return ()
-        commits = [*filter(is_readable, reversed(earlier)), self._source]
-        pending = [(version(old), version(new)) for old, new in pairwise(commits) if changes_unit(old, new)]
-        changes = Changes(version(commits[0]), version(self._source), pending, (version(previous), version(commit)))
-        return reverted_lines(changes, cache(self._content))
-
-    def _content(self, oid: str) -> bytes:
-        """A submodule's commit is not in the repository, so its ID stands for its content."""
-        return self._own.objects.read(oid) if self._own.objects.exists(oid) else oid.encode()
+        execution = self._execution(name, self._valid_inputs_at(commit))
+        if execution.reverted:
+            return execution
+        reverted = reverted_changes(earlier_versions, source, later)
+        if not reverted:
+            reverted = self._reverted_lines(name, earlier(name), between, commit)
+        return replace(execution, reverted=reverted)
 
     def _reverts_addition(self, commit: str, name: str) -> bool:
-        """A commit that lacks a new unit has removed it, unless it is invalid and may only have broken its file."""
+        """Return whether a commit that lacks a unit has reverted the commit that added it."""
         if not self._is_new(name):
             return False
         file = self._own.prepared.units[name].rendered.location.file
-        return file not in self._invocation.workspace.listing(commit) or self._valid_at(commit) is not None
-
-    def _is_new(self, name: str) -> bool:
-        return self._deployed_version(name) == UnitVersion()
+        if file not in self._invocation.workspace.listing(commit):
+            return True
+        # An invalid commit may only have broken the unit's file.
+        return self._valid_inputs_at(commit) is not None
 
     def _undeployed_commits(self, history: BranchHistory, name: str) -> list[str]:
-        """Return the commits before the source commit, back to the first that has a unit's deployed version."""
-        recorded = self._ledger.desired_of(name)
-        succeeded = last_success(recorded, self._ledger.observed_of(name)) if recorded else None
+        """Return the commits before the source commit, back to the first that has a unit's deployed version.
+
+        The search ends there, because going back to a still older version is a new change and not a revert.
+        """
         commits = []
-        for commit in history.earlier(succeeded.source_commit if succeeded else None):
+        for commit in history.earlier(self._deployed_commit(name)):
             commits.append(commit)
             if self._is_new(name) and name not in self._units_at(commit):
                 break
-            if self._is_deployed(self._valid_at(commit), name):
+            # The deployed commit may not be on this branch, such as after a rebase.
+            if self._is_deployed(self._valid_inputs_at(commit), name):
                 break
         return commits
 
+    def _deployed_commit(self, name: str) -> str | None:
+        recorded = self._ledger.desired_of(name)
+        if recorded is None:
+            return None
+        succeeded = last_success(recorded, self._ledger.observed_of(name))
+        return succeeded.source_commit if succeeded else None
+
+    def _earlier_versions(self, name: str, commits: list[str]) -> list[UnitVersion]:
+        """Return a unit's versions in the commits that declare it. Those of a new unit end with an empty version."""
+        versions = [self._versions.version(name, commit) for commit in commits if name in self._units_at(commit)]
+        if self._is_new(name):
+            versions.append(UnitVersion())
+        return versions
+
+    def _reverted_lines(self, name: str, earlier: list[str], between: list[str], commit: str) -> tuple[str, ...]:
+        """Return the files and fields in which a commit undoes the lines of an undeployed commit."""
+        is_readable = partial(self._is_readable, name)
+        version = partial(self._possible_inputs, name)
+        previous = next(filter(is_readable, reversed(between)), self._source)
+        if not is_readable(commit) or not self._may_change(name, previous, commit):
+            return ()
+        oldest_first = [*filter(is_readable, reversed(earlier)), self._source]
+        pending = []
+        for before, after in pairwise(oldest_first):
+            if self._may_change(name, before, after):
+                pending.append((version(before), version(after)))
+        changes = Changes(
+            deployed=version(oldest_first[0]),
+            source=version(self._source),
+            pending=pending,
+            later=(version(previous), version(commit)),
+        )
+        return reverted_lines(changes, cache(self._content))
+
+    def _is_readable(self, name: str, commit: str) -> bool:
+        """Return whether a commit shows a unit's inputs. A fingerprint can only run in a valid commit."""
+        if self._has_fingerprint(name):
+            return self._digest_at(commit, name) is not None
+        return name in self._units_at(commit)
+
+    def _may_change(self, name: str, before: str, after: str) -> bool:
+        """Return whether the edits between two commits can concern a unit."""
+        if not self._has_fingerprint(name):
+            return True
+        # Otherwise the revert of any file, such as a README, would stop the job.
+        return self._digest_at(before, name) != self._digest_at(after, name)
+
+    def _possible_inputs(self, name: str, commit: str) -> UnitVersion:
+        """Return a unit's version at a commit. Any file may be an input of a unit with a fingerprint."""
+        declared = self._versions.version(name, commit)
+        if not self._has_fingerprint(name):
+            return declared
+        return replace(declared, files=self._versions.whole_tree(commit).files)
+
+    def _content(self, oid: str) -> bytes:
+        if not self._own.objects.exists(oid):
+            # A submodule's commit is not in the repository, so its ID stands for its content.
+            return oid.encode()
+        return self._own.objects.read(oid)
+
+    def _compare_with_tip(self, address: UnitAddress) -> bool:
+        """Return whether the two commits differ in the own inputs of a unit or of a producer that it reads.
+
+        A unit that cannot be compared counts as different, because only equal inputs make a deletion safe.
+        """
+        environment = address.environment or self._name
+        name = address.unit
+        try:
+            source = self._inputs_at(environment, self._source)
+            tip = self._inputs_at(environment, self.commit)
+        except NylError:
+            return True
+        if source is None or tip is None:
+            return True
+        if name not in source.prepared.units or name not in tip.prepared.units:
+            return True
+        unit = source.prepared.units[name]
+        values = None
+        if source.has_fingerprint(unit):
+            # The ledger has only this environment's units. One with the same name would supply the wrong values.
+            recorded = self._ledger.desired_of(name) if environment == self._name else None
+            values = recorded_values(unit, recorded)
+        digest = source.digest(unit, values)
+        if digest is None or digest != tip.digest(tip.prepared.units[name], values):
+            return True
+        producers = {reference.producer for reference in unit.references}
+        return any(self._differs(UnitAddress(each.unit, each.environment or environment)) for each in producers)
+
+    def _has_fingerprint(self, name: str) -> bool:
+        return self._own.has_fingerprint(self._own.prepared.units[name])
+
+    def _is_new(self, name: str) -> bool:
+        return self._own.deployed_version(name, self._ledger) == UnitVersion()
+
+    def _is_deployed(self, inputs: OwnInputs | None, name: str) -> bool:
+        return inputs is not None and inputs.is_deployed(name, self._ledger)
+
     def _fingerprint_digest(self, commit: str, name: str) -> str | None:
         """Return the digest of a unit that has a fingerprint, whose spec and files do not show every change."""
-        if not self._own.has_fingerprint(self._own.prepared.units[name]):
+        if not self._has_fingerprint(name):
             return None
-        own = self._valid_at(commit)
-        if own is None or name not in own.prepared.units:
+        inputs = self._valid_inputs_at(commit)
+        if inputs is None or name not in inputs.prepared.units:
             return None
-        unit = own.prepared.units[name]
-        return own.digest(unit, _recorded_values(unit, self._ledger.desired_of(name)))
+        unit = inputs.prepared.units[name]
+        return inputs.digest(unit, recorded_values(unit, self._ledger.desired_of(name)))
 
     def _units_at(self, commit: str) -> Mapping[str, RenderedUnit]:
-        with suppress(NylError):  # a unit's driver may not be installed
+        try:
             return self._versions.units_at(commit)
-        return {}
+        except NylError:
+            # A unit's driver may not be installed.
+            return {}
 
-    def _load_valid(self, commit: str) -> OwnInputs | None:
-        with suppress(NylError):
-            return self._at(self._name, commit)
-        return None
+    def _load_if_valid(self, commit: str) -> OwnInputs | None:
+        try:
+            return self._inputs_at(self._name, commit)
+        except NylError:
+            return None
 
     def _load(self, name: str, commit: str) -> OwnInputs | None:
         """Prepare an environment at a commit, or return None if it is not declared there. Raises NylError."""
@@ -290,101 +442,15 @@ class NewerTip:
             return None
 
         def units_of(other: str) -> Mapping[str, RenderedUnit] | None:
-            return project.render(project.environments[other]).units if other in project.environments else None
+            if other not in project.environments:
+                return None
+            return project.render(project.environments[other]).units
 
         declared = workspace.worktree.environments.get(name, project.environments[name])
         rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), self._invocation.sources)
         prepared = prepare_environment(workspace, rendered, units_of)
         return own_inputs(self._invocation, prepared, self._slots, self._own.promotions)
 
-    def _declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
-        if tip is None:
-            return TipUnits({})
-        prepared = tip.prepared
-        absent = [document for document in teardowns if document.unit.name not in prepared.units]
-        policies = deletion_policies(
-            self._invocation.workspace, prepared.environment, self.commit, absent, self._source
-        )
-        return TipUnits(
-            prepared.kinds,
-            _former_names(prepared) - _former_names(self._own.prepared),
-            {name for name, policy in policies.items() if policy is DeletionPolicy.RETAIN},
-        )
-
-    def _compare(self, address: UnitAddress) -> bool:
-        """Return whether the two commits differ in the own inputs of a unit or of a producer that it reads."""
-        environment = address.environment or self._name
-        name = address.unit
-        try:
-            source = self._at(environment, self._source)
-            tip = self._at(environment, self.commit)
-        except NylError:
-            return True
-        if source is None or tip is None or name not in source.prepared.units or name not in tip.prepared.units:
-            return True
-        unit = source.prepared.units[name]
-        recorded = self._ledger.desired_of(name) if environment == self._name else None
-        values = _recorded_values(unit, recorded) if source.has_fingerprint(unit) else None
-        digest = source.digest(unit, values)
-        if digest is None or digest != tip.digest(tip.prepared.units[name], values):
-            return True
-        producers = {reference.producer for reference in unit.references}
-        return any(self._differs(UnitAddress(each.unit, each.environment or environment)) for each in producers)
-
-    def _execution(self, name: str, tip: OwnInputs | None) -> Execution:
-        kind = self._own.prepared.kinds[name]
-        reverted = tuple[str, ...]()
-        deployed = self._deployed_version(name)
-        if tip is not None and tip.prepared.kinds.get(name) == kind and deployed is not None:
-            reverted = missing_changes(deployed, self._own.version(name), tip.version(name))
-        return Execution(kind, self._is_deployed(self._own, name), self._is_deployed(tip, name), reverted)
-
-    def _deployed_version(self, name: str) -> UnitVersion | None:
-        """Return the version of a unit's receipt, or None if its desired document was not kept."""
-        observed = self._ledger.observed_of(name)
-        recorded = self._ledger.desired_of(name)
-        if not (observed and observed.receipt and recorded):
-            return UnitVersion()
-        driver = self._own.prepared.units[name].driver
-        succeeded = last_success(recorded, observed)
-        if succeeded is None or succeeded.unit.kind != driver.kind:
-            return None
-        return unit_version(driver, succeeded.spec, succeeded.inputs)
-
-    def _is_deployed(self, own: OwnInputs | None, name: str) -> bool:
-        """Return whether a unit would have its receipt's execution key if its producers had not changed."""
-        observed = self._ledger.observed_of(name)
-        recorded = self._ledger.desired_of(name)
-        if own is None or name not in own.prepared.units or not (observed and observed.receipt and recorded):
-            return False
-        recorded = last_success(recorded, observed) or recorded
-        unit = own.prepared.units[name]
-        keys = dependency_keys(recorded.resolved_spec)
-        values = _recorded_values(unit, recorded)
-        if values is None:
-            return False
-        try:
-            spec, inputs = own.evaluate(unit, values)
-        except NylError:
-            return False
-        spec = with_dependency_keys(spec, lambda address: keys.get(address, ""))
-        if unit.rendered.derived:
-            spec = without_reruns(spec, [""])  # see `as_last_executed`
-        return key_for_receipt(unit.driver, spec, inputs, observed.receipt, recorded) == observed.receipt.execution_key
-
 
 def _former_names(prepared: PreparedEnvironment) -> set[str]:
     return {name for unit in prepared.units.values() for name in unit.rendered.former_names}
-
-
-def _recorded_values(unit: CheckedUnit, recorded: DesiredUnit | None) -> dict[str, Any] | None:
-    """Return the values that a unit's references had in its last execution, or None if it has other references now."""
-    pointers = [reference.pointer for reference in unit.references]
-    if recorded is None:
-        return None if pointers else {}
-    try:
-        if any(get(recorded.spec, pointer) != get(unit.rendered.spec, pointer) for pointer in pointers):
-            return None
-        return {pointer: get(recorded.resolved_spec, pointer) for pointer in pointers}
-    except KeyError:
-        return None

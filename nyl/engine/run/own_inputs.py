@@ -1,6 +1,6 @@
 """Evaluate a unit's own inputs: everything in its execution key except the values that its producers supply.
 
-Own inputs can be compared before the producers have run, with a reviewed plan or with another commit.
+Own inputs can be compared before the producers have run, with a reviewed plan, another commit or a receipt.
 """
 
 from collections.abc import Mapping
@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import NylError
+from nyl.core.pointers import get
 from nyl.core.structs import replace
 from nyl.engine.execution.fingerprints import Fingerprints, KeyInputs
 from nyl.engine.model.references import substitute
@@ -18,20 +19,20 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.units import CheckedUnit, CompletionOf, cached_completions, completions
-from nyl.engine.rules.ancestry import (
-    UnitVersion,
-)
+from nyl.engine.rules.ancestry import UnitVersion
+from nyl.engine.rules.attempts import last_success
+from nyl.engine.rules.decision import key_for_receipt
 from nyl.engine.rules.execution_key import (
+    dependency_keys,
     execution_key,
     keyed_spec,
+    with_dependency_keys,
+    without_reruns,
 )
-from nyl.engine.rules.reviewed_plan import (
-    ReviewDecision,
-    ReviewedPlan,
-    review_execution,
-)
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan, review_execution
 from nyl.git.objects import ObjectReader
-from nyl.state.model.documents import InputRecord
+from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
 
 
@@ -46,7 +47,8 @@ class OwnInputs(Struct, frozen=True):
 
     def evaluate(self, unit: CheckedUnit, values: Mapping[str, Any]) -> tuple[Mapping[str, Any], InputRecord]:
         """Return a unit's completed spec and its inputs. `values` is keyed by pointer. Raises NylError."""
-        completion = self.complete(unit, substitute(unit.rendered.spec, {**values, **self.promotions.values(unit)}))
+        resolved_spec = substitute(unit.rendered.spec, {**values, **self.promotions.values(unit)})
+        completion = self.complete(unit, resolved_spec)
         assert completion is not None
         inputs = self.inputs(unit, completion.spec)
         assert inputs is not None
@@ -59,7 +61,9 @@ class OwnInputs(Struct, frozen=True):
 
     def has_fingerprint(self, unit: CheckedUnit) -> bool:
         """Return whether some of a unit's inputs are known only after its references are resolved."""
-        return bool(self.prepared.contents[unit.name].inputs.fingerprint) or hasattr(unit.driver, "complete")
+        has_command = bool(self.prepared.contents[unit.name].inputs.fingerprint)
+        # A driver that completes its spec, such as by rendering a chart, returns a fingerprint too.
+        return has_command or hasattr(unit.driver, "complete")
 
     def digest(self, unit: CheckedUnit, values: Mapping[str, Any] | None) -> str | None:
         """Hash a unit's own inputs, or return None if it cannot be evaluated with `values`.
@@ -67,17 +71,66 @@ class OwnInputs(Struct, frozen=True):
         A fingerprint also depends on reference values, so the plan and the run both evaluate it with the previewed
         `values`. Without them, the whole source tree replaces the fingerprint.
         """
-        inputs = self.prepared.inputs[unit.name].record
-        if values is not None:
+        if values is None:
+            inputs = self._unevaluated_inputs(unit)
+        else:
+            # The values come from a plan or from another commit, where the unit may have had other references.
             if values.keys() != {reference.pointer for reference in unit.references}:
                 return None
             try:
                 _, inputs = self.evaluate(unit, values)
             except NylError:
                 return None
-        elif self.has_fingerprint(unit):
-            inputs = replace(inputs, fingerprint=self.objects.resolve(self.prepared.source.commit, "^{tree}"))
-        return execution_key(unit.driver, {**self.promotions.spec(unit), "dependsOn": []}, inputs)
+        spec = {**self.promotions.spec(unit), "dependsOn": []}
+        return execution_key(unit.driver, spec, inputs)
+
+    def _unevaluated_inputs(self, unit: CheckedUnit) -> InputRecord:
+        inputs = self.prepared.inputs[unit.name].record
+        if not self.has_fingerprint(unit):
+            return inputs
+        # The fingerprint could read any file, so a change to any file must change the digest.
+        tree = self.objects.resolve(self.prepared.source.commit, "^{tree}")
+        return replace(inputs, fingerprint=tree)
+
+    def is_deployed(self, name: str, ledger: Ledger) -> bool:
+        """Return whether a unit would have its receipt's execution key if its producers had not changed."""
+        observed = ledger.observed_of(name)
+        recorded = ledger.desired_of(name)
+        unit = self.prepared.units.get(name)
+        if unit is None or recorded is None:
+            return False
+        if observed is None or observed.receipt is None:
+            return False
+        # After a failed execution, the recorded document is no longer the one that the receipt belongs to.
+        executed = last_success(recorded, observed) or recorded
+        keys = dependency_keys(executed.resolved_spec)
+        values = recorded_values(unit, executed)
+        if values is None:
+            return False
+        try:
+            spec, inputs = self.evaluate(unit, values)
+        except NylError:
+            return False
+        spec = with_dependency_keys(spec, lambda address: keys.get(address, ""))
+        if unit.rendered.derived:
+            # The receipts of earlier releases have no keys for derived dependencies. See `as_last_executed`.
+            spec = without_reruns(spec, [""])
+        key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, executed)
+        return key == observed.receipt.execution_key
+
+    def deployed_version(self, name: str, ledger: Ledger) -> UnitVersion | None:
+        """Return the version of a unit's receipt, which is empty for a new unit, or None if it is unknown."""
+        observed = ledger.observed_of(name)
+        recorded = ledger.desired_of(name)
+        has_receipt = observed is not None and observed.receipt is not None
+        if recorded is None or not has_receipt:
+            return UnitVersion()
+        driver = self.prepared.units[name].driver
+        succeeded = last_success(recorded, observed)
+        # The receipt's desired document was not kept, or its spec is one that this driver cannot read.
+        if succeeded is None or succeeded.unit.kind != driver.kind:
+            return None
+        return unit_version(driver, succeeded.spec, succeeded.inputs)
 
     def review(
         self, plan: ReviewedPlan, unit: CheckedUnit, key: str, references: Mapping[str, Any] | None = None
@@ -105,8 +158,11 @@ def own_inputs(
 
     Evaluators that get the same `fingerprints` dictionary share their results.
     """
-    complete = (cached_completions if slots is None else completions)(prepared.name, prepared.rendered.source_project)
-    inputs = _key_inputs(invocation, prepared, slots, {} if fingerprints is None else fingerprints)
+    completions_of = cached_completions if slots is None else completions
+    complete = completions_of(prepared.name, prepared.rendered.source_project)
+    if fingerprints is None:
+        fingerprints = {}
+    inputs = _key_inputs(invocation, prepared, slots, fingerprints)
     return OwnInputs(prepared, invocation.workspace.objects, inputs, complete, promotions)
 
 
@@ -114,6 +170,23 @@ def unit_version(driver: Driver, spec: Mapping[str, Any], inputs: InputRecord) -
     """Return the parts of a spec and the files that count in an execution key."""
     files = {(file.source, file.path): (file.digest, file.executable) for file in inputs.files if not file.unused}
     return UnitVersion(keyed_spec(driver, spec, inputs.sources), files)
+
+
+def recorded_values(unit: CheckedUnit, recorded: DesiredUnit | None) -> dict[str, Any] | None:
+    """Return the values that a unit's references had in its last execution, or None if it has other references now."""
+    pointers = [reference.pointer for reference in unit.references]
+    if recorded is None:
+        return None if pointers else {}
+    values = {}
+    for pointer in pointers:
+        try:
+            # The value of another output would make an edited reference look unchanged.
+            if get(recorded.spec, pointer) != get(unit.rendered.spec, pointer):
+                return None
+            values[pointer] = get(recorded.resolved_spec, pointer)
+        except KeyError:
+            return None
+    return values
 
 
 def _key_inputs(
