@@ -11,6 +11,8 @@ from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.rules.decision import RunRules
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.newer_tip import NewerTip, check_tip
 from nyl.engine.run.own_inputs import own_inputs
@@ -28,6 +30,7 @@ class Branch:
         self.world = world.environment()
         self.estate = Estate()
         self.renames: dict[str, str] = {}
+        self.rules = RunRules()
         self._cleanup = cleanup
 
     def merge(self, *edits: Edit) -> "Branch":
@@ -65,7 +68,8 @@ class Branch:
         ledger = estate.ledger()
         lifecycle.settle(ledger)
         ledger.renames.update(self.renames)
-        return check_tip(self.invocation, self.own, estate.resolver(ledger), lifecycle, self.slots, only)
+        resolver = Resolver(estate.units, estate.order, estate.inputs, estate.foreign, ledger, self.rules)
+        return check_tip(self.invocation, self.own, resolver, lifecycle, self.slots, only)
 
     def objection(self) -> str:
         """Return what a newer commit does to stop the job, or ""."""

@@ -5,11 +5,13 @@ from contextlib import ExitStack
 import pytest
 
 from nyl.core.structs import replace
+from nyl.engine.rules.decision import RunRules
 from nyl.state.model.documents import LifecycleState
-from tests.engine.builders import BREAKS_FOR_NOW
+from tests.engine.builders import BREAKS_FOR_NOW, KEY, S
 from tests.engine.rules.tables import REQUESTED, table
 from tests.engine.run.late_jobs import Branch
-from tests.support.worlds.declarations import from_unit
+from tests.support.process.git_processes import GitRecorder
+from tests.support.worlds.declarations import from_unit, resource
 
 
 @pytest.fixture
@@ -46,6 +48,14 @@ def lines(text):
     return file("data", "\n".join(text) + "\n")
 
 
+def submodule(digit):
+    def edit(world):
+        (world.root / "vendor").mkdir(exist_ok=True)
+        world.git("update-index", "--add", "--cacheinfo", f"160000,{digit * 40},vendor")
+
+    return edit
+
+
 DB = unit("db", writes={"host": "a", "replica": "b"})
 CACHE = unit("cache", teardown=["true"])
 NO_APP = without("units/app.yaml")
@@ -54,6 +64,9 @@ OTHER = unit("other")
 BROKEN = unit("broken", files=3)
 READS_DATA = unit("app", files=["data*"])
 FINGERPRINT = unit("app", fingerprint=["cat", "data"])
+NO_DRIVER = file("units/plugin.yaml", resource("units.example.com/v1", "Plugin", "plugin", {}))
+OLD_README = file("README", "old\n")
+NEW_README = file("README", "new\n")
 VERSION = "reverts the change to app (spec.values.version)"
 DATA = "reverts the change to app (data)"
 
@@ -66,6 +79,9 @@ DATA = "reverts the change to app (data)"
         "a revert": (app(1), [app(2)], [app(1)], VERSION),
         "a revert, then a second attempt": (app(1), [app(2)], [app(1), app(3)], VERSION),
         "a revert to an undeployed version": (app(1), [app(2), app(3)], [app(2)], VERSION),
+        "a revert to a version before a removal": (both(app(1), DB), [app(2), NO_APP, app(3)], [app(2)], VERSION),
+        "a field that a later commit drops": (both(app(1), DB), [NO_APP, app(2)], [unit("app")], ""),
+        "a tip whose driver is not installed": (app(1), [app(2)], [NO_DRIVER], ""),
         "a revert in an invalid project": (app(1), [app(2)], [both(BROKEN, app(1))], VERSION),
         "a removal": (app(1), [app(2)], [both(NO_APP, OTHER)], "no longer declares app"),
         "a removal, then a new version": (both(app(1), DB), [app(2)], [NO_APP, app(3)], ""),
@@ -79,7 +95,8 @@ DATA = "reverts the change to app (data)"
             [file("units/app.yaml", "apiVersion: units.gitops.nyl/v1\nkind: [")],
             "",
         ),
-        "a revert in a new unit": (DB, [app(1), app(2)], [app(1)], VERSION),
+        "a revert in a new unit": (DB, [app(1), app(2), app(3)], [app(1)], VERSION),
+        "a new unit's field, dropped in an invalid project": (DB, [app(1)], [both(BROKEN, unit("app"))], VERSION),
         "a new unit that had a predecessor": (DB, [app(1), NO_APP, app(2)], [app(1)], ""),
         "a reverted reference": (
             both(DB, reader("host")),
@@ -88,6 +105,12 @@ DATA = "reverts the change to app (data)"
             "reverts the change to app (spec.values.host.fromUnit.output)",
         ),
         "a reverted line": (both(READS_DATA, lines("a-b")), [lines("A-b")], [lines("A-B"), lines("a-B")], DATA),
+        "a reverted line after a removal": (
+            both(READS_DATA, DB, lines("a-b")),
+            [lines("A-b")],
+            [lines("A-B"), NO_APP, both(READS_DATA, lines("a-B"))],
+            DATA,
+        ),
         "a reverted line of a renamed file": (
             both(READS_DATA, lines("a---b")),
             [lines("A---b")],
@@ -112,12 +135,31 @@ DATA = "reverts the change to app (data)"
             [lines("A-B"), lines("a-B")],
             DATA,
         ),
-        "a file that the fingerprint does not read": (
-            both(FINGERPRINT, lines("a")),
-            [file("README", "new"), lines("b")],
-            [both(without("README"), lines("c"))],
+        "a file that was changed without the fingerprint": (
+            both(FINGERPRINT, lines("a"), OLD_README),
+            [lines("b"), NEW_README, lines("c")],
+            [both(OLD_README, lines("d"))],
             "",
         ),
+        "a file that is reverted without the fingerprint": (
+            both(FINGERPRINT, lines("a"), OLD_README),
+            [both(NEW_README, lines("b"))],
+            [lines("c"), OLD_README],
+            "",
+        ),
+        "a file that is reverted where the fingerprint cannot run": (
+            both(FINGERPRINT, lines("a"), OLD_README),
+            [both(NEW_README, lines("b"))],
+            [both(BROKEN, OLD_README, app(2, fingerprint=["cat", "data"]))],
+            "",
+        ),
+        "a submodule beside a fingerprint": (
+            both(FINGERPRINT, lines("a"), submodule("1")),
+            [both(lines("b"), submodule("2"))],
+            [both(lines("c"), submodule("3"))],
+            "",
+        ),
+        "a new unit with a fingerprint": (DB, [both(FINGERPRINT, lines("a"))], [lines("b")], ""),
         "a fingerprint in an invalid project": (both(FINGERPRINT, lines("a")), [lines("b")], [BROKEN], ""),
         "a teardown that stays": (both(DB, CACHE), [NO_CACHE], [OTHER], ""),
         "a reverted teardown": (both(DB, CACHE), [NO_CACHE], [CACHE, NO_CACHE], "declares cache again"),
@@ -126,6 +168,12 @@ DATA = "reverts the change to app (data)"
             [NO_CACHE],
             [unit("cache", teardown=["true"], deletionPolicy="Retain"), NO_CACHE],
             "retains cache",
+        ),
+        "a later Retain of a unit without a teardown": (
+            both(DB, unit("cache")),
+            [NO_CACHE],
+            [unit("cache", deletionPolicy="Retain"), NO_CACHE],
+            "declares cache again",
         ),
         "a later rename": (
             both(DB, CACHE),
@@ -140,9 +188,35 @@ def test_a_newer_commit_that_undoes_the_work_stops_the_job(branch, deployed, job
     assert branch.deploy(deployed).start_job(*job).merge(*later).objection() == objection
 
 
-def test_a_version_before_the_deployed_one_is_a_new_change(branch):
-    branch.merge(app(0)).deploy(app(1)).start_job(app(2)).merge(app(0))
-    assert branch.objection() == ""
+def test_a_version_before_the_deployed_one_is_a_new_change_even_after_a_rebase(branch):
+    branch.merge(app(0)).deploy(app(1))
+    branch.estate.record(replace(branch.estate.state.desired["app"], source_commit=S))
+    assert branch.start_job(app(2)).merge(app(0)).objection() == ""
+
+
+def test_the_search_for_reverts_ends_at_the_deployed_commit_even_if_its_key_has_changed(branch):
+    state = branch.merge(app(0)).deploy(app(1)).estate.state
+    receipt = replace(state.observed["app"].receipt, execution_key=KEY)
+    branch.estate.record(
+        replace(state.desired["app"], execution_key=KEY), replace(state.observed["app"], receipt=receipt)
+    )
+    assert branch.start_job(app(2)).merge(app(0)).objection() == ""
+
+
+def test_a_revert_counts_if_the_deployed_document_was_not_kept(branch):
+    branch.deploy(app(1))
+    branch.estate.record(replace(branch.estate.state.desired["app"], execution_key=KEY))
+    assert branch.start_job(app(2)).merge(app(1)).objection() == "reverts the change to app"
+
+
+def test_a_job_without_changes_of_its_own_reads_no_history(branch):
+    recorder = GitRecorder.install(branch.world.tmp / "recorder")
+    branch.world.environ.update(recorder.environ(branch.world.environ["PATH"]))
+    branch.deploy(app(1)).merge(OTHER)
+    branch.rules = RunRules("a later run", reapplied=frozenset({"app"}))
+    recorder.forget()
+    assert branch.tip() is not None
+    assert "diff-tree" not in recorder.subcommands()
 
 
 def test_a_revert_counts_after_the_change_has_failed(branch):
@@ -190,6 +264,11 @@ def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branc
     tip = branch.start_job(unit("queue")).merge(both(NO_CACHE, reader("replica"), file("README", "new"))).tip()
     assert tip.deletion_refusal == ""
     assert [name for name in ("db", "cache", "chart", "app") if tip.destruction_refusal(name)] == ["cache", "app"]
+
+
+def test_a_fingerprint_that_fails_forbids_destruction(branch):
+    tip = branch.start_job(both(FINGERPRINT, DB)).merge(NEW_README).tip()
+    assert [name for name in ("db", "app") if tip.destruction_refusal(name)] == ["app"]
 
 
 def test_a_reverted_rename_stops_a_job_without_other_work(branch):

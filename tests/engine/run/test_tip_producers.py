@@ -14,6 +14,14 @@ from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
 
+def newer_tip(world: World, source: str, commit: str) -> NewerTip:
+    world.git("checkout", "-q", source)
+    workspace = Workspace.open(world.root, world.environ, PatientClock(), lambda event: None)
+    invocation = open_invocation(workspace, Selection(names=("dev",)), SourceChoice(override=source))
+    own = own_inputs(invocation, invocation.prepare("dev"), None, Promotions())
+    return NewerTip(invocation, own, Estate().ledger(), None, commit)
+
+
 @pytest.mark.parametrize(
     ("changed", "waiting"), [("net", ["net", "disk", "vm"]), ("disk", ["disk", "vm"]), ("other", ["other"])]
 )
@@ -24,8 +32,23 @@ def test_a_change_at_the_tip_limits_direct_and_indirect_consumers(
     world.unit("disk", writes={"id": "d"}, values={"zone": from_unit("net", "zone")})
     source = world.unit("vm", values={"disk": from_unit("disk", "id")}).commit()
     commit = world.write(f"scripts/{changed}.sh", "true").commit()
-    workspace = Workspace.open(world.root, world.environ, PatientClock(), lambda event: None)
-    invocation = open_invocation(workspace, Selection(names=("dev",)), SourceChoice(override=source))
-    own = own_inputs(invocation, invocation.prepare("dev"), None, Promotions())
-    tip = NewerTip(invocation, own, Estate().ledger(), None, commit)
+    tip = newer_tip(world, source, commit)
     assert [name for name in ("net", "disk", "vm", "other") if tip.destruction_refusal(name)] == waiting
+
+
+@pytest.mark.parametrize(
+    ("edit", "waits"),
+    [
+        (lambda world: world.write("README", "new"), False),
+        (lambda world: world.write("scripts/net.sh", "true"), True),
+        (lambda world: world.remove("environments/shared.yaml"), True),
+    ],
+    ids=["unchanged", "changed", "removed"],
+)
+def test_a_producer_in_another_environment_is_compared_too(world: World, edit, waits: bool) -> None:
+    for name in ("dev", "shared"):
+        world.environment(name, unitSelector={"matchLabels": {"in": name}})
+    world.unit("net", writes={"zone": "a"}, labels={"in": "shared"})
+    source = world.unit("vm", values={"zone": from_unit("net", "zone", "shared")}, labels={"in": "dev"}).commit()
+    tip = newer_tip(world, source, edit(world).commit())
+    assert bool(tip.destruction_refusal("vm")) is waits
