@@ -67,4 +67,4 @@ class MemoryRun(ReconcileRun):
 
     def _commit(self, session: object, facts: RunFacts, executor: object, conclusion: Any) -> Any:
         self._conclusion = conclusion
-        return conclusion, Landed(None, None), ()
+        return SimpleNamespace(conclusion=conclusion, landed=Landed(None, None), diagnostics=())

@@ -1,6 +1,6 @@
 """Derive a run's transition and report from its ledger, resolutions and results."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from functools import cached_property, partial
 from itertools import filterfalse
 
@@ -57,7 +57,7 @@ from nyl.engine.run.transaction import RunDescription, headline, landed_section,
 from nyl.state.model.commit_message import INTERRUPTED_AT
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState
 from nyl.state.model.lease import needs_import
-from nyl.state.model.snapshot import Consumption, Landed, Transition
+from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 
 
 class Conclusion(Struct, frozen=True, dict=True):
@@ -88,10 +88,11 @@ class Conclusion(Struct, frozen=True, dict=True):
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
         """The reports of all units in unit order, regardless of --unit."""
-        deleted = self._deleted
-        order = (*self.prepared.order, *sorted(deleted.keys() - self.prepared.units.keys()))
-        reports = {name: deleted.get(name) or self._verdict(name) for name in order}
-        reports |= {new: replace(reports[new], moved_from=old) for old, new in self.ledger.renames.items()}
+        undeclared = sorted(self._deleted.keys() - self.prepared.units.keys())
+        order = (*self.prepared.order, *undeclared)
+        reports = {name: self._deleted.get(name) or self._verdict(name) for name in order}
+        for old, new in self.ledger.renames.items():
+            reports[new] = replace(reports[new], moved_from=old)
         return tuple(reports[name] for name in unit_order(self.outcome.dispatched, order))
 
     @property
@@ -109,7 +110,9 @@ class Conclusion(Struct, frozen=True, dict=True):
         end = RunEnd(self.facts.source_commit, name in self._unstarted)
         row = run_verdict(self.prepared.units[name], self.resolutions[name], self.outcome, self.ledger, end)
         attestations = self._attestations.of(name)
-        return replace(row, attestations=attestations) if attestations else row
+        if not attestations:
+            return row
+        return replace(row, attestations=attestations)
 
     @cached_property
     def _attestations(self) -> AttestationReports:
@@ -120,13 +123,20 @@ class Conclusion(Struct, frozen=True, dict=True):
         """The units that did not start only because the run stopped, and the consumers that they block."""
         unstarted: set[str] = set()
         for name in self.prepared.order:
-            resolution = self.resolutions[name]
-            ready = resolution.status is DecisionStatus.READY and name not in self.outcome.ended
-            waiting = {need for need in self.prepared.units[name].needs if not self.resolutions[need].decision.readable}
-            through = resolution.status is DecisionStatus.BLOCKED and bool(waiting) and waiting <= unstarted
-            if ready or (through and not self.prepared.units[name].foreign):
+            status = self.resolutions[name].status
+            is_left = status is DecisionStatus.READY and name not in self.outcome.ended
+            is_blocked_by_them = status is DecisionStatus.BLOCKED and self._waits_only_for(name, unstarted)
+            if is_left or is_blocked_by_them:
                 unstarted.add(name)
         return frozenset(unstarted)
+
+    def _waits_only_for(self, name: str, producers: Set[str]) -> bool:
+        unit = self.prepared.units[name]
+        # A producer in another environment may block the unit too.
+        if unit.foreign:
+            return False
+        awaited = {need for need in unit.needs if not self.resolutions[need].decision.readable}
+        return bool(awaited) and awaited <= producers
 
     @property
     def shown(self) -> tuple[UnitReport, ...]:
@@ -179,74 +189,81 @@ class Conclusion(Struct, frozen=True, dict=True):
         if record.settled is not None and self.only is not None:
             # A settled state includes every unit's declarations at its source commit, such as `attestations`.
             self._update_current_units(None)
-        ledger = self.ledger
-        facts = self.facts
         body = summary(self.shown, self.recovered, self.imported, self._details())
-        transition = ledger_transition(ledger, facts, self.shown, body, runner, evaluated_at)
-        desired = transition.desired
-        observed = transition.observed
-        transition = replace(
-            transition,
-            observed={**observed, **without_sensitive_values(desired, {**ledger.snapshot.observed, **observed})},
-            observations=outdated_observations(ledger.snapshot, observed),
-        )
-        stored = self.ledger.snapshot.environment_record
-        writes = not transition.empty
-        restores = self._applied_sequence is not None and restores_promoted_commit(self.prepared, self.ledger.snapshot)
-        if (
-            desired
-            or restores
-            or self.ledger.renames
-            or needs_write(stored, record, settles=self._settles, writes=writes)
-        ):
+        transition = ledger_transition(self.ledger, self.facts, self.shown, body, runner, evaluated_at)
+        transition = _without_outdated_results(transition, self.ledger.snapshot)
+        if self._writes_record(transition, record):
             transition = replace(transition, environment=record)
         return with_renames(transition, self.ledger)
+
+    def _writes_record(self, transition: Transition, record: EnvironmentRecord) -> bool:
+        """Return whether to store the environment's record. A new source commit alone causes no state commit."""
+        snapshot = self.ledger.snapshot
+        if transition.desired or self.ledger.renames:
+            return True
+        # The record would otherwise still name the hotfix that the promoted commit has replaced.
+        if self._applied_sequence is not None and restores_promoted_commit(self.prepared, snapshot):
+            return True
+        return needs_write(snapshot.environment_record, record, settles=self._settles, writes=not transition.empty)
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
         snapshot = self.ledger.snapshot
-        leaving = self.leaving
-        pending = self.deletions.failed_before_start
-        rows = [row for row in self.shown if row.unit not in pending]
-        restored = [row.unit for row in rows if self.deletions.overrides_declaration(row.unit)]
-        warnings = condition_warnings(self.facts.environment, rows, restored, self.prepared.declared_source)
-        warnings = tuple(map(self._in_rollback, warnings))
-        stopped = self._stopped_warning()
-        diagnostics = (
-            *self.prepared.notices,
-            *self.prepared.upgrade_warnings(self.outcome.dispatched, snapshot),
-            *step_warnings(self.prepared, self.resolutions, self.ledger),
-            *rename_warnings(self.ledger, leaving),
-            *((leaving_warning(self.facts.environment, leaving, snapshot.desired),) if leaving else ()),
-            *self._continuing([stopped] if stopped else []),
-            *self._continuing(self._resolution_errors),
-            *self._continuing(deletion_warnings(self.facts.environment, self.deletions)),
-            *self.kinds.warnings,
-            *self.ledger.takeover.warnings,
-            *self._continuing(warnings),
-            *self._at_source(self._attestations.diagnostics(self.shown, fails=self.fails_on_attestations)),
-            *self._at_source(recreation_warnings(self.prepared.units, self.resolutions, self.ledger)),
-            *self._at_source(former_incarnation_warnings(self.facts.environment, rows if self.only else ())),
-            *extra,
-        )
+        diagnostics = (*self._diagnostics(), *extra)
         return replace(
             landed_section(self.facts.environment, snapshot, landed),
             units=self.shown,
             run=self.facts.run,
             source=self.facts.source_commit,
-            leaving=leaving,
+            leaving=self.leaving,
             imported=self.imported,
             recovered=self.recovered,
             drift_repaired=drift_repaired(self.outcome.ended),
             worktree_source=self.prepared.source.worktree,
             details=self._reported_details,
-            diagnostics=with_rename_fixes(self.ledger, leaving, diagnostics),
+            diagnostics=with_rename_fixes(self.ledger, self.leaving, diagnostics),
             exit_hints=(Exit.WAITING,) if self._replaced else (),
             graph=self.prepared.graph,
             redeploy=redeploy_command(self.prepared.environment, snapshot),
         )
 
-    def _in_rollback(self, warning: Diagnostic) -> Diagnostic:
+    def _diagnostics(self) -> list[Diagnostic]:
+        """Return the run's warnings and errors, in the order in which they are shown."""
+        environment = self.facts.environment
+        snapshot = self.ledger.snapshot
+        leaving = self.leaving
+        # A teardown that failed before its destructive step is still pending, and has its own warning.
+        pending = self.deletions.failed_before_start
+        rows = [row for row in self.shown if row.unit not in pending]
+        conditions = self._condition_warnings(rows)
+
+        diagnostics = list(self.prepared.notices)
+        diagnostics += self.prepared.upgrade_warnings(self.outcome.dispatched, snapshot)
+        diagnostics += step_warnings(self.prepared, self.resolutions, self.ledger)
+        diagnostics += rename_warnings(self.ledger, leaving)
+        if leaving:
+            diagnostics.append(leaving_warning(environment, leaving, snapshot.desired))
+        if self.outcome.stopped_by is not None:
+            diagnostics += self._with_all_options([_stopped_warning(environment, self.outcome.stopped_by)])
+        diagnostics += self._with_all_options(self._resolution_errors)
+        diagnostics += self._with_all_options(deletion_warnings(environment, self.deletions))
+        diagnostics += self.kinds.warnings
+        diagnostics += self.ledger.takeover.warnings
+        diagnostics += self._with_all_options(conditions)
+        attestations = self._attestations.diagnostics(self.shown, fails=self.fails_on_attestations)
+        diagnostics += self._with_source_options(attestations)
+        recreations = recreation_warnings(self.prepared.units, self.resolutions, self.ledger)
+        diagnostics += self._with_source_options(recreations)
+        if self.only:
+            diagnostics += self._with_source_options(former_incarnation_warnings(environment, rows))
+        return diagnostics
+
+    def _condition_warnings(self, rows: Sequence[UnitReport]) -> list[Diagnostic]:
+        restored = [row.unit for row in rows if self.deletions.overrides_declaration(row.unit)]
+        warnings = condition_warnings(self.facts.environment, rows, restored, self.prepared.declared_source)
+        return [self._with_rollback_fix(warning) for warning in warnings]
+
+    def _with_rollback_fix(self, warning: Diagnostic) -> Diagnostic:
         if warning.unit is None or warning.unit not in self.failed_rollbacks:
             return warning
         unit = self.prepared.units[warning.unit]
@@ -256,39 +273,54 @@ class Conclusion(Struct, frozen=True, dict=True):
         commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         return with_rollback_fix(warning, is_forward_only=commit is not None, is_forced=self.reapplies)
 
-    def _continuing(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
-        return self._at_source(with_run_options(diagnostics, self.facts.environment, self.limits))
+    def _with_all_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+        """Repeat this run's limits and source in the fixes, so that following one does not do more than this run."""
+        return self._with_source_options(with_run_options(diagnostics, self.facts.environment, self.limits))
 
-    def _at_source(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+    def _with_source_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+        """Repeat --source or --worktree in the fixes, so that following one does not deploy another commit."""
         source = self.prepared.source
         declared = self.prepared.declared_source
-        options = RunOptions(source.override, bool(source.worktree), is_preview=bool(declared and declared.is_preview))
+        is_preview = declared is not None and declared.is_preview
+        options = RunOptions(source=source.override, worktree=bool(source.worktree), is_preview=is_preview)
         return with_run_options(diagnostics, self.facts.environment, options)
 
     @property
     def _reported_details(self) -> dict[str, object]:
         takeover = self.ledger.takeover
-        audit = audit_details(self.facts, self.outcome.ended, takeover.approvals)
-        moved = {"moved": dict(sorted(self.ledger.renames.items()))} if self.ledger.renames else {}
-        plan = {"plan": self.plan_digest} if self.plan_digest else {}
-        return {**describe_breaks(takeover.breaks), **audit, **moved, **plan, **self.deletions.details}
+        details: dict[str, object] = dict(describe_breaks(takeover.breaks))
+        details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
+        if self.ledger.renames:
+            details["moved"] = dict(sorted(self.ledger.renames.items()))
+        if self.plan_digest:
+            details["plan"] = self.plan_digest
+        details.update(self.deletions.details)
+        return details
 
     def _update_current_units(self, only: frozenset[str] | None) -> None:
         """Update current units whose changes do not affect the execution key."""
         for name, resolution in self.resolutions.items():
-            recorded = self.ledger.snapshot.desired.get(name)
-            if recorded is None or (only is not None and name not in only):
+            if only is not None and name not in only:
                 continue
-            untouched = self.ledger.desired.get(name) in (None, mark_active(recorded))
-            if resolution.status is DecisionStatus.CURRENT and untouched and not resolution.is_skipped:
-                document = desired_document(self.facts, self.prepared.units[name], resolution, recorded)
-                if changed_without_running(recorded, document, self.prepared.step_files):
-                    self.ledger.desired[name] = with_secret_ranges(self.facts, document)
+            # A skipped unit is not deployed as it is declared, so its declaration must not be recorded.
+            if resolution.status is not DecisionStatus.CURRENT or resolution.is_skipped:
+                continue
+            recorded = self.ledger.snapshot.desired.get(name)
+            if recorded is None:
+                continue
+            # Do not overwrite a document that this run has written or imported.
+            if self.ledger.desired.get(name) not in (None, mark_active(recorded)):
+                continue
+            document = desired_document(self.facts, self.prepared.units[name], resolution, recorded)
+            if changed_without_running(recorded, document, self.prepared.step_files):
+                self.ledger.desired[name] = with_secret_ranges(self.facts, document)
 
     @property
     def _resolution_errors(self) -> tuple[Diagnostic, ...]:
-        shown = frozenset(report.unit for report in self.shown) if self.leaving_only else self.only
-        return resolution_errors(self.facts.environment, self.resolutions, shown)
+        only = self.only
+        if self.leaving_only:
+            only = frozenset(report.unit for report in self.shown)
+        return resolution_errors(self.facts.environment, self.resolutions, only)
 
     @property
     def _replaced(self) -> bool:
@@ -308,12 +340,14 @@ class Conclusion(Struct, frozen=True, dict=True):
         """Record received holds and the pending changes of held units."""
         self.ledger.write_holds(DeclaredKinds(self.facts.source_commit, self.prepared.kinds))
         for name, document in self.ledger.recorded.items():
-            if document.lifecycle is LifecycleState.HELD and (self.only is None or name in self.only):
-                pending = with_pending(document, self._wanted(name))
-                if pending is not document:
-                    self.ledger.desired[name] = pending
+            is_selected = self.only is None or name in self.only
+            if document.lifecycle is not LifecycleState.HELD or not is_selected:
+                continue
+            pending = with_pending(document, self._declaration_of(name))
+            if pending is not document:
+                self.ledger.desired[name] = pending
 
-    def _wanted(self, name: str) -> HeldDeclaration:
+    def _declaration_of(self, name: str) -> HeldDeclaration:
         kind = self.prepared.kinds.get(name)
         resolution = self.resolutions.get(name)
         return HeldDeclaration(self.facts.source_commit, kind, resolution.key if resolution else None)
@@ -325,10 +359,12 @@ class Conclusion(Struct, frozen=True, dict=True):
 
     def _is_current(self, name: str) -> bool:
         document = self.ledger.desired_of(name)
-        is_active = document is not None and document.lifecycle is LifecycleState.ACTIVE
+        if document is None or document.lifecycle is not LifecycleState.ACTIVE:
+            return False
         observed = self.ledger.observed_of(name)
-        has_condition = observed is not None and observed.condition is not None
-        return is_active and not has_condition and self.resolutions[name].status is DecisionStatus.CURRENT
+        if observed is not None and observed.condition is not None:
+            return False
+        return self.resolutions[name].status is DecisionStatus.CURRENT
 
     def _is_deployed(self, name: str) -> bool:
         """Return whether a unit needs no run. Unlike `_is_current`, this allows a hold and a skip by a rollback."""
@@ -336,13 +372,18 @@ class Conclusion(Struct, frozen=True, dict=True):
         observed = self.ledger.observed_of(name)
         if resolution.status is DecisionStatus.CURRENT or resolution.is_skipped:
             return True
-        if observed is None or observed.receipt is None or observed.condition is not None:
+        if resolution.status is not DecisionStatus.HELD:
             return False
-        return resolution.status is DecisionStatus.HELD and observed.receipt.execution_key == resolution.key
+        if observed is None or observed.receipt is None:
+            return False
+        return observed.condition is None and observed.receipt.execution_key == resolution.key
 
     @property
     def _applied_sequence(self) -> int | None:
-        return applied_sequence(self.prepared, self.ledger.snapshot) if self.facts.operation == "reconcile" else None
+        """The newest promotion that this run applies."""
+        if self.facts.operation != "reconcile":
+            return None
+        return applied_sequence(self.prepared, self.ledger.snapshot)
 
     @property
     def _former_units(self) -> tuple[FormerUnit, ...]:
@@ -352,52 +393,51 @@ class Conclusion(Struct, frozen=True, dict=True):
         return without_recorded((*former_units(snapshot), *released), self.ledger.recorded)
 
     def _environment_record(self, now: Instant) -> EnvironmentRecord:
-        before = self.ledger.snapshot.environment_record
+        snapshot = self.ledger.snapshot
+        stored = snapshot.environment_record
+        stored_sequence = stored.applied_promotion_sequence if stored else None
+        undeployed = undeployed_units(
+            stored,
+            self._applied_sequence,
+            filterfalse(self._is_deployed, self.prepared.units),
+            replaces_hotfix=restores_promoted_commit(self.prepared, snapshot),
+        )
         record = EnvironmentRecord(
-            self.facts.environment,
-            self.facts.source_commit,
-            tuple(sorted(self.prepared.units)),
-            self.prepared.environment.document,
-            before.extra if before else {},
-            applied_promotion_sequence=self._applied_sequence
-            or (before.applied_promotion_sequence if before else None),
-            undeployed_units=undeployed_units(
-                before,
-                self._applied_sequence,
-                filterfalse(self._is_deployed, self.prepared.units),
-                replaces_hotfix=restores_promoted_commit(self.prepared, self.ledger.snapshot),
-            ),
+            environment=self.facts.environment,
+            source_commit=self.facts.source_commit,
+            ownership=tuple(sorted(self.prepared.units)),
+            document=self.prepared.environment.document,
+            extra=stored.extra if stored else {},
+            applied_promotion_sequence=self._applied_sequence or stored_sequence,
+            undeployed_units=undeployed,
             former_units=self._former_units,
         )
-        if not (self._settles and all(map(self._is_current, record.ownership))):
+        return self._with_settled(record, now)
+
+    def _with_settled(self, record: EnvironmentRecord, now: Instant) -> EnvironmentRecord:
+        if not self._settles:
             return record
-        observed = {name: document for name in record.ownership if (document := self.ledger.observed_of(name))}
+        # A settled state can be promoted, so a commit that is only partly deployed must not become one.
+        if not all(self._is_current(name) for name in record.ownership):
+            return record
+        observed = {}
+        for name in record.ownership:
+            document = self.ledger.observed_of(name)
+            if document is not None:
+                observed[name] = document
         return replace(record, settled=settle(record, observed, self.ledger.snapshot.settled, now))
 
     def _details(self) -> dict[str, object]:
-        details: dict[str, object] = {"reason": self.facts.reason} if self.facts.reason else {}
+        """Return the entries of the commit's summary, other than the units."""
+        details: dict[str, object] = {}
+        if self.facts.reason:
+            details["reason"] = self.facts.reason
         details |= self.prepared.source.details | self._reported_details
         if self._applied_sequence is not None:
             details["appliedPromotionSequence"] = self._applied_sequence
         if self.ledger.holds:
             details["held"] = sorted(self.ledger.holds)
         return details
-
-    def _stopped_warning(self) -> Diagnostic | None:
-        if self.outcome.stopped_by is None:
-            return None
-        return Diagnostic(
-            Code.RUN_STOPPED,
-            f"--fail-fast stopped the run of {self.facts.environment} after {self.outcome.stopped_by}",
-            Sentence(
-                f"follow the fix for {self.outcome.stopped_by}; ",
-                command("reconcile", self.facts.environment),
-                " then starts the remaining units",
-            ),
-            Severity.WARNING,
-            self.facts.environment,
-            self.outcome.stopped_by,
-        )
 
 
 def ledger_transition(
@@ -412,15 +452,41 @@ def ledger_transition(
     desired, observed = written_documents(ledger)
     kept = {name: result for name, result in ledger.results.items() if not result.removed}
     run = RunDescription(facts.operation, facts.environment, facts.run, facts.source_commit, runner, evaluated_at)
+    all_trailers = trailers(run)
     starts = [ref.record.started_at for ref in ledger.takeover.runs.values() if needs_import(ref)]
+    if starts:
+        # The previous state ended when the first dead run started, and must not count as settled for any longer.
+        all_trailers[INTERRUPTED_AT] = min(starts).iso_seconds()
     return Transition(
         headline(facts.operation, facts.environment, units),
         body,
-        trailers(run) | ({INTERRUPTED_AT: min(starts).iso_seconds()} if starts else {}),
+        all_trailers,
         desired=desired,
         observed=observed,
         artifacts=new_artifacts(kept),
         attestations=ledger.attestations.changes(),
         announces=bool(ledger.takeover.breaks),
         consumes=consumed_refs(ledger, facts.run),
+    )
+
+
+def _without_outdated_results(transition: Transition, snapshot: StateSnapshot) -> Transition:
+    """Also delete stored outputs that are now sensitive, and the observations of replaced receipts."""
+    cleaned = without_sensitive_values(transition.desired, {**snapshot.observed, **transition.observed})
+    return replace(
+        transition,
+        observed={**transition.observed, **cleaned},
+        observations=outdated_observations(snapshot, transition.observed),
+    )
+
+
+def _stopped_warning(environment: str, unit: str) -> Diagnostic:
+    reconcile = command("reconcile", environment)
+    return Diagnostic(
+        Code.RUN_STOPPED,
+        f"--fail-fast stopped the run of {environment} after {unit}",
+        Sentence(f"follow the fix for {unit}; ", reconcile, " then starts the remaining units"),
+        Severity.WARNING,
+        environment,
+        unit,
     )

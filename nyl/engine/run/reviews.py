@@ -38,30 +38,38 @@ class Reviews(Struct, frozen=True):
 
     def execution(self, unit: CheckedUnit, key: str, references: Mapping[str, Any]) -> ReviewDecision:
         """Review a unit that is about to run."""
-        review = self.own.review(self.plan, unit, key, references) if self.plan else ReviewDecision()
+        review = ReviewDecision()
+        if self.plan:
+            review = self.own.review(self.plan, unit, key, references)
+        # The other limits concern the changes in a driver's plan, so they cannot apply to a script.
         if Capability.PLAN not in unit.driver.capabilities(unit.rendered.spec):
             return review
         if self.shown is not None:
             review = review.limited_to(self.shown.get(unit.name, ()))
-        if self.tip and (refusal := self.tip.destruction_refusal(unit.name)):
-            review = review.without_destruction(refusal)
+        if self.tip:
+            # An old job must not delete a resource that the newer commit may keep.
+            refusal = self.tip.destruction_refusal(unit.name)
+            if refusal:
+                review = review.without_destruction(refusal)
         return review
 
     def deletion(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
         """Review a teardown, release or retention. A started or requested teardown is limited only by the plan."""
-        digests = self.kinds.reports_digest(document)
+        reports_digest = self.kinds.reports_digest(document)
         review = ReviewDecision()
         if self.plan:
-            review = review_deletion(self.plan.units.get(name), document, effect, reports_digest=digests)
+            review = review_deletion(self.plan.units.get(name), document, effect, reports_digest=reports_digest)
         # A run that died while it planned the teardown may have been about to stop it.
         was_requested = document.deletion is not None and document.deletion.requested is not None
-        is_unconfirmed = digests and is_uncertain(self.observed(name)) and not was_requested
+        is_unconfirmed = reports_digest and is_uncertain(self.observed(name)) and not was_requested
         if is_permitted(document) and not is_unconfirmed:
             return review
+        # The newer commit is invalid, and may have been meant to restore the unit.
         if self.tip and self.tip.deletion_refusal:
             return ReviewDecision(self.tip.deletion_refusal, cause=Cause.NEWER_COMMIT)
+        # A merge must not tear down a unit that no plan of the pull request showed.
         if self.shown is not None and effect is LeavingEffect.TEARDOWN:
-            return limit_teardown_to_shown(review, self.shown.get(name, ()), reports_digest=digests)
+            return limit_teardown_to_shown(review, self.shown.get(name, ()), reports_digest=reports_digest)
         return review
 
 
@@ -74,7 +82,10 @@ def limit_work(
 ) -> None:
     """Limit a run, or the plan of one, to work that was reviewed and is still wanted."""
     plan = lifecycle.permissions.plan
-    if tip or plan or shown is not None:
-        reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, lambda name: resolver.ledger.observed_of(name))
-        resolver.review_with(reviews.execution)
-        lifecycle.review_with(reviews.deletion)
+    has_limits = tip or plan or shown is not None
+    if not has_limits:
+        return
+    # The resolver gets a new ledger after a conflict, so look it up on each call.
+    reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, lambda name: resolver.ledger.observed_of(name))
+    resolver.review_with(reviews.execution)
+    lifecycle.review_with(reviews.deletion)

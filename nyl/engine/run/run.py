@@ -26,6 +26,7 @@ from nyl.engine.model.results import EnvironmentReport, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.states import runner_name
+from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.rules.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.lifecycle import Kind
@@ -60,7 +61,12 @@ class RunConclusion(Protocol):
         """Return the report, including the `extra` diagnostics."""
 
 
-_End = tuple[RunConclusion, Landed, tuple[Diagnostic, ...]]
+class _End(Struct, frozen=True):
+    """A run's conclusion, the commits that record it, and any problems in writing them or releasing the lease."""
+
+    conclusion: RunConclusion
+    landed: Landed
+    diagnostics: tuple[Diagnostic, ...]
 
 
 class Run(ABC):
@@ -79,12 +85,12 @@ class Run(ABC):
         self._recorded = recorded
         self._transaction = replace(transaction, imports=True, keeps_run_ref=True)
         self._fail_fast = request.fail_fast
-        self._logs = UnitLogs(request.unit_log_dir) if request.unit_log_dir is not None else None
+        self._logs: UnitLogs | None = None
+        if request.unit_log_dir is not None:
+            self._logs = UnitLogs(request.unit_log_dir)
         self._outcome = RunOutcome()
         self._warnings: list[Diagnostic] = []
-        environment = self._workspace.worktree.environments.get(self._name)
-        self._continuation = preview_command("up", self._name) if environment and environment.is_preview else None
-        """The command that continues a preview's run."""
+        self._continuation = _preview_continuation(self._workspace, self._name)
         self.ended_early: NylError | None = None
         """The error that prevented the transition commit."""
 
@@ -103,36 +109,48 @@ class Run(ABC):
             self._outcome = scheduler.outcome
 
             def decide(snapshot: StateSnapshot) -> RunConclusion:
-                if snapshot is not initial:  # step 6 conflicted with another writer
+                if snapshot is not initial:
+                    # Step 6 conflicted with another writer, whose change must not be overwritten.
                     self._rebase(snapshot)
                 # 3. Execute the ready units in parallel and checkpoint each result.
                 # 4. Resolve the consumers of each result, until no unit is ready.
-                for agenda in self._executions(executor):
-                    scheduler.run(agenda)
-                # A new result for an outdated attestation can unblock further units.
-                while self._recheck(scheduler, executor):
-                    for agenda in self._executions(executor):
-                        scheduler.run(agenda)
+                self._execute(scheduler, executor)
                 # 5. Tear down, retain or release units, consumers first.
                 for agenda in self._teardowns():
                     scheduler.run(agenda)
                 return self._conclude()
 
             # 6. Write one transition commit per state ref, then release the lease.
-            conclusion, landed, diagnostics = decide_and_write(
-                session, decide, partial(self._commit, session, facts, executor), partial(self._end_early, session)
-            )
-            log_warnings = self._logs.warnings if self._logs else ()
-            section = conclusion.section(landed, (*self._warnings, *executor.warnings, *log_warnings, *diagnostics))
-            return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
+            write = partial(self._commit, session, facts, executor)
+            end = decide_and_write(session, decide, write, give_up=partial(self._end_early, session))
+            return self._section(end, executor)
+
+    def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
+        while True:
+            for agenda in self._executions(executor):
+                scheduler.run(agenda)
+            # A new result for an outdated attestation can unblock further units.
+            if not self._recheck(scheduler, executor):
+                return
+
+    def _section(self, end: _End, executor: UnitExecutor) -> EnvironmentReport:
+        log_warnings = self._logs.warnings if self._logs else ()
+        diagnostics = (*self._warnings, *executor.warnings, *log_warnings, *end.diagnostics)
+        section = end.conclusion.section(end.landed, diagnostics)
+        return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
 
     def _report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
         """Conclude a resolved run that has no unit to start, and return its report unless it has to write."""
-        if next(chain(self._executions(executor), self._teardowns()), None) is not None:
+        agendas = chain(self._executions(executor), self._teardowns())
+        if next(agendas, None) is not None:
             return None
         conclusion = self._conclude()
         transition = conclusion.transition(runner_name(self._workspace.environ), self._workspace.clock.now())
-        if not transition.empty or conclusion.consumption != Consumption() or self._outcome.cancelled:
+        # Both writing a transition and deleting the refs of dead runs need the lease.
+        if not transition.empty or conclusion.consumption != Consumption():
+            return None
+        # A cancelled run must not report success.
+        if self._outcome.cancelled:
             return None
         return conclusion.section(Landed(None, None), (*self._warnings, *executor.warnings))
 
@@ -163,12 +181,12 @@ class Run(ABC):
     def _stop_at_approval(
         self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
     ) -> None:
-        if self._fail_fast:
-            stop_at_wait(
-                self._outcome,
-                (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED)),
-                (*ready, *lifecycle.status(TeardownStatus.READY)),
-            )
+        """With --fail-fast, record the unit whose missing approval kept others from starting."""
+        if not self._fail_fast:
+            return
+        unapproved = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
+        startable = (*ready, *lifecycle.status(TeardownStatus.READY))
+        stop_at_wait(self._outcome, unapproved, startable)
 
     def _scheduler(self, session: Session, facts: RunFacts) -> Scheduler:
         return Scheduler(
@@ -184,35 +202,39 @@ class Run(ABC):
         )
 
     def _commit(self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion) -> _End:
+        """Write the transition and release the lease. Raises StateMoved if another writer came first."""
+        # The results of a stopped run stay on its run ref, and the next run imports them.
         if self._outcome.cancelled or self._outcome.interruption is not None:
             return self._end_early(session, conclusion, self._outcome.interruption)
         clock = self._workspace.clock
         runner = runner_name(self._workspace.environ)
         try:
-            transition = conclusion.transition(runner, clock.now())
-            landed = Landed(None, None)
-            if any(executor.policy_results.values()):
-                from nyl.engine.rules.policies import policy_summary
-
-                entries = {**transition.summary, "policies": policy_summary(executor.policy_results)}
-                transition = replace(transition, summary=entries)
-            if not transition.empty:
-                self._workspace.progress(self._name, "writing the results")
-                landed = session.commit(transition, self._transaction.archive)
+            transition = _with_policy_results(conclusion.transition(runner, clock.now()), executor)
+            landed = self._write(session, transition)
             run = RunDescription(facts.operation, self._name, facts.run, facts.source_commit, runner, clock.now())
             released = _release_lease(session, run, clock, conclusion.consumption, conclusion.declared_kinds)
         except NylError as error:
+            # Raising the error would drop the report of the units that ran.
             return self._end_early(session, conclusion, error)
         # The results are recorded, so a failure to release the lease is only a warning.
         problems = released.error.diagnostics if released.error else ()
-        return conclusion, landed, tuple(replace(problem, severity=Severity.WARNING) for problem in problems)
+        warnings = tuple(replace(problem, severity=Severity.WARNING) for problem in problems)
+        return _End(conclusion, landed, warnings)
+
+    def _write(self, session: Session, transition: Transition) -> Landed:
+        if transition.empty:
+            return Landed(None, None)
+        self._workspace.progress(self._name, "writing the results")
+        return session.commit(transition, self._transaction.archive)
 
     def _end_early(self, session: Session, conclusion: RunConclusion, error: NylError | None) -> _End:
+        """Release the lease without a transition. `error` is None if the run was cancelled."""
         self._outcome.interruption = error
-        end = end_early(session, self._name, self._transaction.store.refs.run(self._transaction.run), self._outcome)
+        run_ref = self._transaction.store.refs.run(self._transaction.run)
+        end = end_early(session, self._name, run_ref, self._outcome)
         end = replace(end, continuation=self._continuation)
         self.ended_early = end.cause
-        return conclusion, Landed(None, None), end.diagnostics
+        return _End(conclusion, Landed(None, None), end.diagnostics)
 
 
 class EarlyEnd(Struct, frozen=True):
@@ -251,10 +273,10 @@ class EarlyEnd(Struct, frozen=True):
             causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
         if self.error is None:
             return causes
-        return (
-            *causes,
-            *(problem for problem in self.error.diagnostics if problem.code not in {cause.code for cause in causes}),
-        )
+        # An outage that stopped the run also fails the release, and must not be reported twice.
+        reported = {cause.code for cause in causes}
+        others = [problem for problem in self.error.diagnostics if problem.code not in reported]
+        return (*causes, *others)
 
     @property
     def _unrecorded(self) -> NylError:
@@ -280,8 +302,10 @@ class EarlyEnd(Struct, frozen=True):
     def _import_fix(self) -> str:
         assert self.saved is not None
         recover = command("recover", self.environment)
-        files = self.saved.files
-        anywhere = recover.with_options(from_file=shlex.quote(str(files[-1])) if files else "saved-run.json")
+        file = "saved-run.json"
+        if self.saved.files:
+            file = shlex.quote(str(self.saved.files[-1]))
+        anywhere = recover.with_options(from_file=file)
         if self.saved.in_clone:
             return Sentence("run ", recover, " in this clone, or copy the file and run ", anywhere, " in any other")
         return Sentence("run ", anywhere)
@@ -315,9 +339,19 @@ def cancelled_before_start_error(environment: str) -> NylError:
 
 def stop_at_wait(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
     """Record that --fail-fast stopped the run for an approval, if a ready unit was not started."""
-    left = [name for name in ready if name not in outcome.ended]
-    if awaiting and left and outcome.stopped_by is None:
+    if outcome.stopped_by is not None:
+        return
+    unstarted = [name for name in ready if name not in outcome.ended]
+    if awaiting and unstarted:
         outcome.stopped_by = awaiting[0]
+
+
+def _preview_continuation(workspace: Workspace, name: str) -> CommandLine | None:
+    """Return the command that continues a preview's run, or None for any other environment."""
+    environment = workspace.worktree.environments.get(name)
+    if environment is None or not environment.is_preview:
+        return None
+    return preview_command("up", name)
 
 
 def _release_lease(
@@ -328,6 +362,7 @@ def _release_lease(
     `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
     released = session.release(consumes)
+    # Releasing the lease deletes this run's refs, so a hold that was sent to the run would be lost with them.
     while not released.ended:
         described = replace(run, evaluated_at=clock.now())
         transition = _late_holds_transition(session.snapshot, released.late_holds, described, kinds)
@@ -345,11 +380,12 @@ def _late_holds_transition(
     `kinds` supplies the declared kind of a unit that has no incarnation.
     """
     declared = DeclaredKinds(run.source_commit, kinds)
-    documents = {
-        unit: ensure_held(run.environment, unit, snapshot.desired.get(unit), hold, declared)
-        for unit, hold in sorted(holds.items())
-    }
-    changed = {unit: document for unit, document in documents.items() if snapshot.desired.get(unit) is not document}
+    changed = {}
+    for unit, hold in sorted(holds.items()):
+        stored = snapshot.desired.get(unit)
+        held = ensure_held(run.environment, unit, stored, hold, declared)
+        if held is not stored:
+            changed[unit] = held
     return Transition(
         headline(run.operation, run.environment, ()),
         summary((), (), (), {"held": sorted(changed)}),
@@ -368,6 +404,16 @@ def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:
     )
 
 
+def _with_policy_results(transition: Transition, executor: UnitExecutor) -> Transition:
+    """Add the results of policy checks to the commit's summary."""
+    if not any(executor.policy_results.values()):
+        return transition
+    from nyl.engine.rules.policies import policy_summary
+
+    return replace(transition, summary={**transition.summary, "policies": policy_summary(executor.policy_results)})
+
+
 def _with_tool_results(row: UnitReport, executor: UnitExecutor) -> UnitReport:
+    """Add the results of a unit's policy checks, and the resources that it destroyed."""
     policies = executor.policy_results.get(row.unit, row.policies)
     return replace(row, policies=policies, destroyed=tuple(executor.destroyed.get(row.unit, ())))

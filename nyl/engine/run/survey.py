@@ -1,7 +1,10 @@
-"""Resolve an environment against its state, for a run or for a read-only survey such as plan and status."""
+"""Resolve an environment against its state, for a run or for a survey.
+
+A survey is the status of every unit, found without the lease and without writing, as for `nyl plan` or `nyl status`.
+"""
 
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import ExitStack
 from functools import partial
 
 from msgspec import Struct
@@ -126,10 +129,13 @@ def resolve_environment(
     former = recall_former_units(prepared, ledger, store, forks, foreign, rules.reapplied)
     # A preview's branch is routinely rewritten, so its history is no evidence. The recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
+        # A unit may be missing by accident, or its last declaration may have retained it.
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
+    # Tearing down a renamed or copied unit would destroy the resources of its successor.
     record_twins(workspace, prepared, ledger, history)
     lifecycle.settle(ledger)
-    own = own or own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
+    if own is None:
+        own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
     resolver = Resolver(
@@ -143,7 +149,7 @@ def resolve_environment(
         promotions=own.promotions,
         source=SourceFacts(prepared.source.commit, forks.is_older, forks.is_diverged, _exclusions(prepared), former),
     )
-    needs = partial(_declared_needs, prepared, resolver, is_preview=lifecycle.run is None)
+    needs = partial(_declared_needs, prepared, resolver, is_plan=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, lambda: [prepared.source.commit])
     return resolver
@@ -163,7 +169,10 @@ def survey_environment(
 
     With `planning`, decide as `nyl reconcile --allow-teardown` would: check the source commit and repair drift.
     """
-    with invocation.open_slots() if evaluates_fingerprints else nullcontext() as slots:
+    with ExitStack() as stack:
+        slots = None
+        if evaluates_fingerprints:
+            slots = stack.enter_context(invocation.open_slots())
         start = start_survey(invocation, prepared, snapshot, slots, planning=planning)
         return finish_survey(invocation, start, preceding, only)
 
@@ -181,7 +190,10 @@ def start_survey(
     if snapshot is None:
         snapshot = store.read(cached=True)
         store.check_project(snapshot)
-    warnings = check_source(invocation.workspace, prepared, store, snapshot) if planning else ()
+    warnings: tuple[Diagnostic, ...] = ()
+    if planning:
+        # A plan must not promise a run that would stop because a newer commit is deployed.
+        warnings = check_source(invocation.workspace, prepared, store, snapshot)
     own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     return SurveyStart(snapshot, own, slots, planning, warnings)
 
@@ -194,42 +206,54 @@ def finish_survey(
     reapplied: frozenset[str] = frozenset(),
 ) -> Survey:
     """Do the rest of `survey_environment`. The `reapplied` units run even if they are current."""
-    workspace = invocation.workspace
-    own = start.own
-    snapshot = start.snapshot
-    slots = start.slots
-    prepared = own.prepared
-    planning = start.planning
-    facts = RunFacts.preview(prepared.name, prepared.source, snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, Permissions(allow_teardown=planning), kinds_of(prepared.units))
+    prepared = start.own.prepared
+    facts = RunFacts.preview(prepared.name, prepared.source, start.snapshot.desired_commit)
+    permissions = Permissions(allow_teardown=start.planning)
+    lifecycle = lifecycle_work(invocation.states, facts, permissions, kinds_of(prepared.units))
     rules = RunRules(
         drift_repair=prepared.environment.drift_repair,
         reapplied=reapplied,
-        repairs=planning,
-        local=workspace.is_local,
-        retested=only if planning else frozenset(),
+        repairs=start.planning,
+        local=invocation.workspace.is_local,
+        retested=only if start.planning else frozenset(),
     )
     resolver = resolve_environment(
-        invocation, prepared, snapshot, lifecycle, rules=rules, slots=slots, preceding=preceding, own=own
+        invocation,
+        prepared,
+        start.snapshot,
+        lifecycle,
+        rules=rules,
+        slots=start.slots,
+        preceding=preceding,
+        own=start.own,
     )
-    tip = check_tip(invocation, own, resolver, lifecycle, slots, only) if planning else None
-    limit_work(own, resolver, lifecycle, tip)
-    claims = claim_warnings(invocation.states, prepared, resolver, only, planning=True) if planning else []
+    plan_warnings = []
+    if start.planning:
+        plan_warnings = _limit_plan(invocation, start, resolver, lifecycle, only)
     ledger = resolver.ledger
     recorded = recorded_before(ledger, lifecycle.settlement)
     lifecycle.agenda(ledger).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     effect = partial(deletions.effect_of, lifecycle.kinds)
     leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
-    return Survey(
-        prepared,
-        snapshot,
-        ledger,
-        resolver.resolutions,
-        leaving,
-        deletions,
-        (*start.warnings, *lifecycle.kinds.warnings, *claims, *(tip.warnings if tip else ())),
-    )
+    warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings)
+    return Survey(prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings)
+
+
+def _limit_plan(
+    invocation: Invocation,
+    start: SurveyStart,
+    resolver: Resolver,
+    lifecycle: LifecycleWork,
+    only: frozenset[str] | None,
+) -> list[Diagnostic]:
+    """Give a plan the limits that its run would have, and return the run's warnings. Raises NYL-SOURCE-SUPERSEDED."""
+    tip = check_tip(invocation, start.own, resolver, lifecycle, start.slots, only)
+    limit_work(start.own, resolver, lifecycle, tip)
+    warnings = list(claim_warnings(invocation.states, start.own.prepared, resolver, only, planning=True))
+    if tip is not None:
+        warnings += tip.warnings
+    return warnings
 
 
 def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
@@ -245,12 +269,13 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
     return settings
 
 
-def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_preview: bool) -> Needs:
-    """Return the producers of the units that are deployed as declared. A preview assumes that executions succeed."""
+def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_plan: bool) -> Needs:
+    """Return the producers of the units that are deployed as declared. A plan assumes that executions succeed."""
     needs = {}
     for name, resolution in resolver.resolutions.items():
+        # This run does not deploy the declaration, so the unit may still use its recorded producers.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
-        if is_preview or resolution.decision.readable:
+        if is_plan or resolution.decision.readable:
             needs[name] = prepared.units[name].needs
     return needs

@@ -137,20 +137,29 @@ class Transaction(Struct, frozen=True):
         from nyl.state.leasing.outage import RETRY_TIMEOUT
 
         settings = self.workspace.config.orchestration
+        term = settings.lease_grace
+        if self.imports:
+            term += settings.resolution_timeout
+        # Only an operation that runs units has results that an outage could lose.
+        retry_timeout = timedelta(0)
+        saved_runs = None
+        if self.keeps_run_ref:
+            retry_timeout = RETRY_TIMEOUT
+            saved_runs = self._saved_runs
         return RunRequest(
             run=self.run,
             operation=self.operation,
             runner=runner_name(self.workspace.environ),
             identity=self.identity,
             source_commit=self.source_commit,
-            term=settings.lease_grace + (settings.resolution_timeout if self.imports else timedelta(0)),
+            term=term,
             archive=self.archive,
             imports=self.imports,
             keeps_run_ref=self.keeps_run_ref,
             given_up=self.workspace.cancelled,
             handover=self.handover or Handover(),
-            retry_timeout=RETRY_TIMEOUT if self.keeps_run_ref else timedelta(0),
-            saved_runs=self._saved_runs if self.keeps_run_ref else None,
+            retry_timeout=retry_timeout,
+            saved_runs=saved_runs,
         )
 
     @property
@@ -161,7 +170,10 @@ class Transaction(Struct, frozen=True):
 
     def unleased_state(self) -> StateSnapshot | None:
         """Return the recently fetched state, if `take` would find nothing to wait for, import or clean up."""
-        return None if self._saved_runs.load() else self.store.read_unleased()
+        # The state lacks the results that this clone could not push.
+        if self._saved_runs.load():
+            return None
+        return self.store.read_unleased()
 
     def take(self, progress: str | None = _TAKING) -> "Session":
         """Push the clone's saved runs, then take the lease. The caller must end the session; prefer `lease`."""
@@ -179,8 +191,8 @@ class Transaction(Struct, frozen=True):
             if self.on_lease is not None:
                 self.on_lease(self, session)
             yield session
-        # Also on KeyboardInterrupt, so that the next run need not wait for the lease to expire.
         except BaseException:
+            # Also on KeyboardInterrupt, so that the next run need not wait for the lease to expire.
             session.abandon()
             raise
 
@@ -204,8 +216,8 @@ def decide_and_write(
         decision = decide(session.snapshot)
         try:
             return write(decision)
-        # The decision was made for an outdated state, so it must not be pushed again as it is.
         except StateMoved:
+            # The decision was made for an outdated state, so it must not be pushed again as it is.
             continue
     error = moved_too_often(session.snapshot.environment, ATTEMPTS)
     if give_up is None:
@@ -235,7 +247,9 @@ def operate_on(workspace: Workspace, store: StateStore, operation: StateOperatio
         def write(change: StateChange) -> Report:
             transition = transition_of(workspace, operation, change, actor)
             # An operation that changes no document also deletes no evidence.
-            landed = session.conclude(replace(transition, consumes=Consumption()) if transition.empty else transition)
+            if transition.empty:
+                transition = replace(transition, consumes=Consumption())
+            landed = session.conclude(transition)
             return report_of(operation, session.snapshot, change, landed)
 
         return decide_and_write(session, decide_change, write)
@@ -255,9 +269,9 @@ def named_units(environment: str, units: Sequence[str]) -> tuple[str, ...]:
 def transition_of(workspace: Workspace, operation: StateOperation, change: StateChange, actor: Actor) -> Transition:
     """Return a change's transition with its headline and trailers."""
     words = operation.name.replace("state-", "state ", 1)
-    headline = f"nyl: {words} {operation.environment}" + (f" ({change.count})" if change.count else "")
+    subject = _format_headline(words, operation.environment, change.count)
     all_trailers = {**trailers_of(workspace, operation, actor), **change.transition.trailers}
-    return replace(change.transition, headline=headline, trailers=all_trailers)
+    return replace(change.transition, headline=subject, trailers=all_trailers)
 
 
 def trailers_of(workspace: Workspace, operation: StateOperation, actor: Actor) -> dict[str, str]:
@@ -296,8 +310,14 @@ def landed_section(environment: str, snapshot: StateSnapshot, landed: Landed) ->
 def headline(operation: str, environment: str, units: Sequence[UnitReport]) -> str:
     """Format a headline such as `nyl: reconcile dev (1 executed)`. Current units are not counted."""
     counts = Counter(report.verdict for report in units)
-    totals = ", ".join(f"{counts[kind]} {kind}" for kind in Result if kind is not Result.CURRENT and counts[kind])
-    return f"nyl: {operation} {environment}" + (f" ({totals})" if totals else "")
+    totals = [f"{counts[result]} {result}" for result in Result if result is not Result.CURRENT and counts[result]]
+    return _format_headline(operation, environment, ", ".join(totals))
+
+
+def _format_headline(operation: str, environment: str, counts: str) -> str:
+    if not counts:
+        return f"nyl: {operation} {environment}"
+    return f"nyl: {operation} {environment} ({counts})"
 
 
 def summary(
@@ -324,7 +344,8 @@ def unit_entry(unit: UnitReport) -> dict[str, object]:
         entry |= {"category": unit.category, "retryable": unit.retryable}
     if unit.verdict in _EXPLAINED and unit.detail:
         entry["reason"] = str(unit.detail)
-    if failed := [report.name for report in unit.attestations if report.status is AttestationStatus.FAIL]:
+    failed = [report.name for report in unit.attestations if report.status is AttestationStatus.FAIL]
+    if failed:
         entry["attestations"] = dict.fromkeys(failed, "fail")
     return entry
 
@@ -359,10 +380,15 @@ def moved_too_often(environment: str, times: int) -> NylError:
 def _without_outdated_settled(snapshot: StateSnapshot, change: StateChange) -> StateChange:
     """Also remove an outdated `settled`, which clearing a condition would make valid again."""
     transition = change.transition
+    if not transition.observed:
+        return change
     record = transition.environment or snapshot.environment_record
-    if transition.observed and record is not None and record.settled is not None and snapshot.settled is None:
-        return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
-    return change
+    if record is None or record.settled is None:
+        return change
+    # The snapshot has `settled` only if the stored field still matches the receipts.
+    if snapshot.settled is not None:
+        return change
+    return replace(change, transition=replace(transition, environment=replace(record, settled=None)))
 
 
 def _written_commits(landed: Landed) -> dict[str, str]:

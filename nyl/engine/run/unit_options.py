@@ -4,10 +4,7 @@ from collections.abc import Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.execution.approvals import (
-    check_approvable,
-    check_leaving,
-)
+from nyl.engine.execution.approvals import check_approvable, check_leaving
 from nyl.engine.model.requests import ReconcileRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -26,10 +23,10 @@ def unit_option_errors(
     allowed = units_by_environment(request.deletions.teardown_of, invocation.order) or {}
     sections = []
     for name in invocation.order:
+        named_here = named.get(name, frozenset())
+        allowed_here = allowed.get(name, frozenset())
         try:
-            _check(
-                invocation, request, approvals[name], name, named.get(name, frozenset()), allowed.get(name, frozenset())
-            )
+            _check(invocation, request, approvals[name], name, named_here, allowed_here)
         except NylError as error:
             sections.append(EnvironmentReport.failed(name, error))
     return tuple(sections)
@@ -43,22 +40,30 @@ def _check(
     named: frozenset[str],
     allowed: frozenset[str],
 ) -> None:
+    """Check the units that --unit has `named`, --allow-teardown-of has `allowed`, or --approve lists."""
     if not (named or allowed or approvals.digests):
         return
+    leaving: Mapping[str, DesiredUnit] = {}
     try:
         prepared = invocation.prepare(name)
-        leaving = {} if named else _leaving(invocation, prepared)
+        # A run with --unit deletes nothing, so no option can name a leaving unit.
+        if not named:
+            leaving = _leaving(invocation, prepared)
     except NylError:
-        return  # its own run reports the error; a broken environment does not stop the others
-    check_unit_names(name, named | allowed, prepared.units.keys() | leaving.keys())
+        # A broken environment must not stop the others. Its own run reports the error.
+        return
+    known = prepared.units.keys() | leaving.keys()
+    check_unit_names(name, named | allowed, known)
     if request.deletions.only:
         check_leaving(name, approvals, leaving)
     kinds = RecordedKinds(invocation.workspace.recorded_driver)
 
     def reports_digest(unit: str) -> bool:
-        return kinds.reports_digest(leaving[unit]) if unit in leaving else prepared.units[unit].reports_digest
+        if unit in leaving:
+            return kinds.reports_digest(leaving[unit])
+        return prepared.units[unit].reports_digest
 
-    check_approvable(name, approvals, prepared.units.keys() | leaving.keys(), reports_digest)
+    check_approvable(name, approvals, known, reports_digest)
 
 
 def _leaving(invocation: Invocation, prepared: PreparedEnvironment) -> Mapping[str, DesiredUnit]:

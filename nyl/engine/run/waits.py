@@ -7,7 +7,6 @@ from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import ProducerWait
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.producers import Unavailable
-from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.execution_key import changed_inputs, rerun_dependencies
 from nyl.engine.rules.retests import RetestMethod, has_own_result, retest_method
 from nyl.engine.run.survey import Survey
@@ -16,26 +15,32 @@ from nyl.project.units import UnitAddress
 
 def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress] = ()) -> UnitReport:
     """Add the producers that a unit waits for or that are `expected` to run, and the changes of its own inputs."""
-    prepared = survey.prepared
-    ledger = survey.ledger
-    unit = prepared.units[row.unit]
-    observed = ledger.observed_of(row.unit)
+    unit = survey.prepared.units[row.unit]
+    observed = survey.ledger.observed_of(row.unit)
     receipt = observed.receipt if observed else None
-    producers = survey.resolutions[row.unit].producers
+    wait = _wait_of(survey, unit, expected, has_receipt=receipt is not None)
+    inputs = survey.prepared.inputs[row.unit].record
+    promoted = survey.promotions.values(unit)
+    recorded = survey.ledger.desired_of(row.unit)
+    changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted)
+    return replace(row, wait=wait, changed=changed)
+
+
+def _wait_of(
+    survey: Survey, unit: CheckedUnit, expected: Collection[UnitAddress], *, has_receipt: bool
+) -> ProducerWait:
+    environment = survey.prepared.name
+    producers = survey.resolutions[unit.name].producers
     awaited = [address for address, found in producers.items() if isinstance(found, Unavailable) or address in expected]
-    read = {reference.producer.seen_from(prepared.name) for reference in unit.references}
-    followed = {address.seen_from(prepared.name) for address in rerun_dependencies(unit.rendered.spec)}
-    wait = ProducerWait(
+    read = {reference.producer.seen_from(environment) for reference in unit.references}
+    followed = {address.seen_from(environment) for address in rerun_dependencies(unit.rendered.spec)}
+    return ProducerWait(
         tuple(map(str, awaited)),
         tuple(str(address) for address in awaited if address in read),
         tuple(str(address) for address in awaited if address in followed),
-        receipt is not None,
+        has_receipt,
         repeats_test=_repeats_test(survey, unit),
     )
-    inputs = prepared.inputs[row.unit].record
-    promoted = survey.promotions.values(unit)
-    changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, ledger.desired_of(row.unit), receipt, promoted)
-    return replace(row, wait=wait, changed=changed)
 
 
 def _repeats_test(survey: Survey, unit: CheckedUnit) -> bool:
@@ -49,15 +54,19 @@ def _repeats_test(survey: Survey, unit: CheckedUnit) -> bool:
 
 def only_waits(survey: Survey, name: str) -> bool:
     """Return whether a unit is blocked only because its producers have yet to run."""
-    resolution = survey.resolutions[name]
     observed = survey.ledger.observed_of(name)
-    awaited = [
-        found.is_pending if address.environment else _has_work(survey.resolutions[address.unit])
-        for address, found in resolution.producers.items()
-        if isinstance(found, Unavailable)
-    ]
-    return bool(awaited) and all(awaited) and not (observed and observed.condition)
+    # A failed or uncertain unit needs more than its producers.
+    if observed is not None and observed.condition is not None:
+        return False
+    producers = survey.resolutions[name].producers
+    missing = {address: found for address, found in producers.items() if isinstance(found, Unavailable)}
+    if not missing:
+        return False
+    return all(_has_yet_to_run(survey, address, found) for address, found in missing.items())
 
 
-def _has_work(producer: Resolution) -> bool:
+def _has_yet_to_run(survey: Survey, address: UnitAddress, found: Unavailable) -> bool:
+    if address.environment:
+        return found.is_pending
+    producer = survey.resolutions[address.unit]
     return not producer.decision.readable or producer.retest is not None
