@@ -4,7 +4,7 @@ A run that could not push saves its results locally. They are pushed to its run 
 of any other dead run. Loading also applies renames.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING
 
 from nyl.core.clock import Instant, attempts
@@ -58,11 +58,14 @@ def load_ledger(
     """
     breaks = unrecorded_breaks(snapshot.lease, snapshot.runs)
     dead = importable_runs(snapshot, now)
+    # The results of another state's run describe other resources, and must not be imported.
     for ref in dead.values():
         store.check_own(snapshot, ref)
-    runs = with_stored_names({run: _without_void_results(dead[run], snapshot) for run in sort_runs(dead)}, snapshot)
+    oldest_first = {run: _without_void_results(dead[run], snapshot) for run in sort_runs(dead)}
+    runs = with_stored_names(oldest_first, snapshot)
+    rendered = {name: unit.rendered for name, unit in units.items()}
     try:
-        renames = find_renames({name: unit.rendered for name, unit in units.items()}, snapshot, runs, history)
+        renames = find_renames(rendered, snapshot, runs, history)
     except NylError as error:
         if not (skips_invalid_renames and error.diagnostic.code is Code.MOVE_INVALID):
             raise
@@ -87,9 +90,10 @@ def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
     """
     lease = snapshot.lease
     broken = {lease_break.run for lease_break in unrecorded_breaks(lease, snapshot.runs)}
-    landed = lease is not None and lease.state is LeaseState.LANDED
+    recorded_already = set()
     # A landed lease proves that these runs are in the state, even if their refs have not been deleted yet.
-    recorded_already = {lease.run, *lease.consumed} if lease is not None and landed else set()
+    if lease is not None and lease.state is LeaseState.LANDED:
+        recorded_already = {lease.run, *lease.consumed}
     importable = {}
     for run, ref in snapshot.runs.items():
         if run in recorded_already or not needs_import(ref):
@@ -134,7 +138,9 @@ def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
     for name in takeover.pending:
         unit = units.get(name)
         left = takeover.kind_left(name)
-        if unit is None or (left is not None and left != (unit.rendered.api_version, unit.rendered.kind)):
+        kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
+        has_changed_kind = left is not None and left != kind
+        if unit is None or has_changed_kind:
             ledger.settle(name, None)
 
 
@@ -142,7 +148,11 @@ def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identit
     """Push the clone's saved runs and delete their copies. Those of other states are skipped."""
     for saved in copies.load():
         snapshot = store.read()
-        if _mismatch(store, saved, snapshot) is None and _restore(store, saved, snapshot, identity):
+        if _mismatch(store, saved, snapshot) is not None:
+            continue
+        has_ended = _restore(store, saved, snapshot, identity)
+        # A run that is still alive may save more results in its copy.
+        if has_ended:
             copies.discard(saved.run.record.run)
 
 
@@ -164,7 +174,8 @@ def _without_void_results(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
         return ref
     started = {name: each for name, each in ref.desired.items() if name not in snapshot.desired and not each.deletion}
     executing = {name: document.execution_key for name, document in started.items()}
-    return RunRef(ref.commit, replace(ref.record, executing=executing, read_observed=None, approvals={}), started)
+    record = replace(ref.record, executing=executing, read_observed=None, approvals={})
+    return RunRef(ref.commit, record, started)
 
 
 def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
@@ -177,6 +188,7 @@ def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset
 
 
 def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
+    """Return the error for a saved run whose results belong in another state, or None."""
     record = saved.run.record
     environment = snapshot.environment
     if record.environment != environment:
@@ -185,15 +197,19 @@ def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> 
     elif saved.is_local != store.access.is_local:
         problem = "used --local" if saved.is_local else "did not use --local"
         fix = f"run the command {'with' if saved.is_local else 'without'} --local"
-    elif saved.state_initialized_at != snapshot.record.initialized_at or is_foreign(
-        record, store.refs.location, snapshot.record
-    ):
+    elif _is_of_other_state(store, saved, snapshot):
         problem = f"belongs to another state of {environment}, initialised at {saved.state_initialized_at.iso()}"
         fix = f"run the command in the project that contains source commit {record.source_commit}"
     else:
         return None
     message = f"The saved run {record.run} {problem}. It was not imported."
     return NylError(Code.RECOVER_REFUSED, message, fix, environment=environment)
+
+
+def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> bool:
+    if saved.state_initialized_at != snapshot.record.initialized_at:
+        return True
+    return is_foreign(saved.run.record, store.refs.location, snapshot.record)
 
 
 def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
@@ -217,6 +233,7 @@ def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, iden
         # The push may have arrived although it was reported as failed.
         if pushed is not None and pushed.commit == updates[0].new:
             break
+        # If a ref moved, the push only lost a race. Otherwise the remote refused it.
         moved = (snapshot.lease_commit, pushed) != (before.lease_commit, before.runs.get(run))
         refusals = 0 if moved else refusals + 1
         access.check_refusals(refusals, result)
@@ -239,9 +256,12 @@ def _updates(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committe
         return []
     parent = stored.commit if stored else None
     files = RunLayout().files(Batch(restored.checkpoints, restored.desired))
-    specs = [replace(committer.run(restored.record, files, (parent,) if parent else ()), from_nothing=True)]
+    parents = (parent,) if parent else ()
+    specs = [replace(committer.run(restored.record, files, parents), from_nothing=True)]
     expected = {store.refs.run(run): parent}
-    if lease and lease.run == run and lease.state is LeaseState.HELD and restored.record.state is RunState.FINISHED:
+    holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
+    if holds_lease and restored.record.state is RunState.FINISHED:
+        assert lease is not None
         assert snapshot.lease_commit is not None
         specs.append(committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,)))
         expected[store.refs.lease] = snapshot.lease_commit
@@ -257,7 +277,10 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
     run = saved.record.run
     read = saved.record.read_observed
     saved = with_stored_names({run: saved}, snapshot)[run]
-    changed = store.changed_since(snapshot, read) if read else snapshot.observed.keys()
+    # Without the commit that the run read, any recorded result may have changed since.
+    changed: Collection[str] = snapshot.observed.keys()
+    if read:
+        changed = store.changed_since(snapshot, read)
     useful = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, unit in changed)}
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if useful <= evidence.keys():
@@ -275,17 +298,25 @@ def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, changed: bool
     result = saved.checkpoints[unit].observed
     started = saved.desired.get(unit)
     desired = snapshot.desired.get(unit)
-    if started is None or desired is None or started.unit.uid != desired.unit.uid:
+    if started is None or desired is None:
+        return False
+    # The unit was created again since, so the result describes a former incarnation.
+    if started.unit.uid != desired.unit.uid:
         return False
     run = saved.record.run
     observed = snapshot.observed.get(unit)
-    if not changed:  # an operator allowed a retry, which has not run yet
+    # An operator allowed a retry, which has not run yet.
+    if not changed:
         return _has_receipt_of(result, run) and started.execution_key == desired.execution_key
-    condition = observed.condition if observed else None
-    if observed is None or condition is None or condition.state is not ConditionState.UNCERTAIN:
+    if observed is None or observed.condition is None:
+        return False
+    condition = observed.condition
+    # A result that is already certain must not be overwritten.
+    if condition.state is not ConditionState.UNCERTAIN:
         return False
     is_recorded = condition == result.condition or _has_receipt_of(observed, run)
-    return not is_recorded and (condition.run == run or condition.execution_key == started.execution_key)
+    is_same_execution = condition.run == run or condition.execution_key == started.execution_key
+    return is_same_execution and not is_recorded
 
 
 def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:

@@ -1,4 +1,8 @@
-"""Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base."""
+"""Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base.
+
+Suppose that `main` added a unit after a hotfix branched off. The hotfix lacks that unit, but did not remove it, so it
+must not tear it down. Likewise, it has an older migration, but did not change it, so it must not run it.
+"""
 
 from contextlib import suppress
 from functools import cache, partial
@@ -13,7 +17,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.source_checks import Deployed
-from nyl.engine.rules.ancestry import Relation, keeps_unit, missing_changes, removes_spared_unit
+from nyl.engine.rules.ancestry import Relation, UnitVersion, keeps_unit, missing_changes, removes_spared_unit
 from nyl.engine.rules.ledger import Ledger
 from nyl.git.history import fetch_merge_base, is_known_ancestor, precedes
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
@@ -89,31 +93,48 @@ class Forks:
             if is_older:
                 return _Fork(Relation.OLDER)
             base = fetch_merge_base(refs, deployed.commit, tip)
-            return _Fork(Relation.CONTAINS) if base == deployed.commit else _Fork(Relation.DIVERGED, base)
+            # A shallow clone may only now have fetched enough history to show this.
+            if base == deployed.commit:
+                return _Fork(Relation.CONTAINS)
+            return _Fork(Relation.DIVERGED, base)
         return _Fork(Relation.UNKNOWN)
 
     def _has_own_version(self, unit: str, recorded: str, base: str | None) -> bool:
-        """Return whether the source's side changed a unit, or repeated the recorded side's changes, as a squash does.
-
-        The changes of its producers count too, because a migration may be in an image that another unit builds.
-        """
-        versions = self._versions
-        source = self._commit
-        if base is None or versions.version(self._name_at(unit, base), base) != versions.version(unit, source):
+        """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
+        if base is None:
             return True
-        if self._workspace.objects.resolve(recorded) is None:  # a snapshot that only the state repository has
+        if self._version_at(unit, base) != self._versions.version(unit, self._commit):
+            return True
+        return self._has_recorded_changes(unit, recorded, base)
+
+    def _has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
+        """Return whether the source repeats the recorded side's changes to a unit, as a squash merge does."""
+        versions = self._versions
+        # The recorded commit may be a snapshot that only the state repository has.
+        if self._workspace.objects.resolve(recorded) is None:
             return False
         name = self._name_at(unit, recorded)
         units = versions.with_producers(name, recorded)
-        commits = (base, recorded, source)
-        if not units:  # The recorded version cannot be read, so nothing shows that the source has it.
+        # The recorded version cannot be read, so nothing shows that the source has it.
+        if not units:
             return False
+        commits = (base, recorded, self._commit)
+        # Any file may be an input of such a unit, so the source must have all of the recorded side's changes.
         if any(versions.has_undeclared_inputs(each, recorded) for each in units):
-            return not missing_changes(*map(versions.whole_tree, commits))
-        if missing_changes(*(versions.version(self._name_at(unit, commit), commit) for commit in commits)):
+            trees = [versions.whole_tree(commit) for commit in commits]
+            return not missing_changes(*trees)
+        own_versions = [self._version_at(unit, commit) for commit in commits]
+        if missing_changes(*own_versions):
             return False
-        producers = units - {name}
-        return not any(missing_changes(*(versions.version(each, commit) for commit in commits)) for each in producers)
+        # The changes of its producers count too, because a migration may be in an image that another unit builds.
+        for producer in units - {name}:
+            producer_versions = [versions.version(producer, commit) for commit in commits]
+            if missing_changes(*producer_versions):
+                return False
+        return True
+
+    def _version_at(self, unit: str, commit: str) -> UnitVersion:
+        return self._versions.version(self._name_at(unit, commit), commit)
 
     def _name_at(self, unit: str, commit: str) -> str:
         """Return the name that a unit of the source has in a commit."""

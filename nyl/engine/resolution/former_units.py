@@ -1,6 +1,8 @@
 """Find the records of units that the source commit still declares, although a later commit released or moved them.
 
-Otherwise a hotfix or a rollback would take such a unit for a new one, and run it.
+Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it again,
+and the state no longer has its receipt, so it would run as a new unit. Instead, it gets its receipt back from the
+state's history. A unit that was moved to another environment is skipped, and its consumers read it there.
 """
 
 from collections.abc import Collection, Iterator
@@ -33,37 +35,54 @@ def recall_former_units(
 ) -> dict[str, Resolution]:
     """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
     resolutions = {}
-    for name, former in _declared(prepared, ledger, forks):
+    for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
             continue
         try:
             _restore(ledger, store, name, former)
         except NylError as error:
+            # Without its receipt, the script would run a second time.
             why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
             resolutions[name] = _unrecorded(prepared.name, name, why)
+    # --reapply is how an operator runs such a unit as a new one.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
 
-def _declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
+def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
     """Yield the former units that the source declares without having added them again, by their names in it."""
+    # An old record must not replace that of another unit, a hold, or what a dead run did under this name.
     taken = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
     taken.update(ledger.takeover.pending, ledger.dropped)
-    for former in reversed(without_recorded(former_units(ledger.snapshot), ledger.recorded)):
-        kind = (former.unit.api_version, former.unit.kind)
-        names = (name for name in former.names if prepared.kinds.get(name) == kind and name not in taken)
-        name = next(names, None)
-        if name is not None and not forks.adds_again(former):
-            taken.add(name)
-            yield name, former
+    oldest_first = without_recorded(former_units(ledger.snapshot), ledger.recorded)
+    # If several former units had one name, the newest gets it.
+    for former in reversed(oldest_first):
+        name = _name_in_source(prepared, former, taken)
+        if name is None:
+            continue
+        # A unit that was added again on purpose is a new one, and runs.
+        if forks.adds_again(former):
+            continue
+        taken.add(name)
+        yield name, former
+
+
+def _name_in_source(prepared: PreparedEnvironment, former: FormerUnit, taken: Collection[str]) -> str | None:
+    """Return the name under which the source declares a former unit. A unit of another kind is a different one."""
+    kind = (former.unit.api_version, former.unit.kind)
+    for name in former.names:
+        if prepared.kinds.get(name) == kind and name not in taken:
+            return name
+    return None
 
 
 def _restore(ledger: Ledger, store: StateStore, name: str, former: FormerUnit) -> None:
-    desired = str(former.desired_commit)
-    observed = str(former.observed_commit)
+    """Copy a released unit's record and artifacts from the state's history into the ledger, under `name`."""
+    desired_commit = str(former.desired_commit)
+    observed_commit = str(former.observed_commit)
     stored = former.unit.name
-    store.access.fetch_earlier((desired, observed))
-    state = store.access.snapshot_at(desired, observed, f"at commit {desired}")
+    store.access.fetch_earlier((desired_commit, observed_commit))
+    state = store.access.snapshot_at(desired_commit, observed_commit, f"at commit {desired_commit}")
     receipt = state.observed[stored].receipt
     assert receipt is not None
     artifacts = {artifact: ledger.stored_artifact(state, stored, artifact) for artifact in receipt.artifacts}
@@ -81,7 +100,9 @@ def _resolve_moved(
         return _unrecorded(environment, name, f"it was moved to {former.moved_to}, which no longer records it")
     address, producer = found
     moved = f"it was moved to {address.environment}"
-    if forks.is_older(name, former.removed_at) is False:
+    # Skipping the unit would silently drop a hotfix's change to it. An unknown history does not count as a change.
+    is_changed = forks.is_older(name, former.removed_at) is False
+    if is_changed:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"
         return _blocked(environment, name, f"{moved}, and the source commit changes it", fix)
     if isinstance(producer, Unavailable):
@@ -94,6 +115,7 @@ def _resolve_moved(
 
 
 def _unrecorded(environment: str, name: str, why: str) -> Resolution:
+    """Block a unit that has run before, but whose record was not found."""
     run = command("reconcile", environment, unit=name, reapply=True, reason=REASON)
     fix = Sentence(f"deploy a commit that does not declare {name}; or, to run it as a new unit, run ", run)
     return _blocked(environment, name, why, fix)

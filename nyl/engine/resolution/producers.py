@@ -1,5 +1,9 @@
 """Read the outputs and artifacts of producers, including those in other environments.
 
+Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` finds the record of `net` in the state of
+`shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
+or its environment may since have been renamed, moved or removed.
+
 Implements "Multi-environment runs" in the Runs reference.
 """
 
@@ -125,13 +129,19 @@ def recorded_producer_receipt(
     starts, which lets an environment that still uses the unit deploy.
     """
     receipt = observed.receipt if observed else None
-    if desired is None or observed is None or receipt is None or desired.unit.uid is None:
-        return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
+    if desired is None or desired.unit.uid is None:
+        return _without_receipt(address)
+    if observed is None or receipt is None:
+        return _without_receipt(address)
     if desired.lifecycle is not LifecycleState.HELD:
+        # A consumer must not start to use resources that are about to be destroyed.
         if is_permitted(desired):
             return Unavailable(f"{address} is being deleted")
-        if condition := without_teardown_condition(observed).condition:
+        # A later execution may have changed the resources that the receipt describes.
+        condition = without_teardown_condition(observed).condition
+        if condition is not None:
             return Unavailable(f"{address} is {condition.state}: {condition.reason}")
+        # A consumer must not run with outputs that the producer's next execution replaces.
         awaits_change = desired.lifecycle is LifecycleState.ACTIVE and receipt.execution_key != desired.execution_key
         if awaits_change or has_attempt(desired, observed):
             return Unavailable(f"the receipt of {address} is out of date", is_pending=True)
@@ -148,17 +158,20 @@ def recorded_producer_receipt(
 
 def dependencies_of(unit: CheckedUnit, producers: Iterable[ProducerReceipt | Unavailable]) -> Dependencies:
     """Return a unit's dependencies, with the runs of those in other environments that can be read now."""
-    available = (producer for producer in producers if isinstance(producer, ProducerReceipt))
-    runs = {name: run for producer in available for name, run in producer.upstream_runs.items()}
+    runs: dict[str, str] = {}
+    for producer in producers:
+        if isinstance(producer, ProducerReceipt):
+            runs.update(producer.upstream_runs)
     return Dependencies(unit.needs, runs, attests=bool(declared_names(unit.rendered.spec)))
 
 
 class ForeignProducers(Struct, dict=True):
-    """Reads each producing environment once, without its lease."""
+    """Looks up producers in other environments. It reads each environment's state once, without its lease."""
 
     states: States
     environments: Mapping[str, Environment]
     preceding: Mapping[str, UpstreamOutcome]
+    """The outcomes of the environments that come earlier in this invocation."""
     source: Source | None = None
     """The consumer's source, in which the producers have the names that it uses. The default is HEAD."""
     _read: dict[str, RecordedNames | NylError] = {}
@@ -167,51 +180,73 @@ class ForeignProducers(Struct, dict=True):
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
         """Return the readable receipt of a unit in another environment."""
         environment = self._environment_of(address)
-        before = self.preceding.get(environment, UpstreamOutcome())
-        if before.failure is not None:
-            return Unavailable(before.failure)
+        outcome = self.preceding.get(environment, UpstreamOutcome())
+        # The state of a failed environment may lack the changes that this invocation should have deployed first.
+        if outcome.failure is not None:
+            return Unavailable(outcome.failure)
         if environment not in self.environments:
             return self._undeclared(address)
         names = self._names(environment)
-        if isinstance(names, NylError):
-            obstacle = before.obstacle(address.unit)
-            return Unavailable(obstacle) if obstacle else _unreadable(environment, names)
+        if isinstance(names, RecordedNames):
+            return self._find_in(environment, names, address, outcome)
+        obstacle = outcome.obstacle(address.unit)
+        if obstacle:
+            return Unavailable(obstacle)
+        return _unreadable(environment, names)
+
+    def _find_in(
+        self, environment: str, names: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
+    ) -> ProducerReceipt | Unavailable:
+        """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
         recorded = names.find(address.unit, self._source)
         stored = recorded or self._name_in_rename(names, address.unit)
         document = names.state.desired.get(stored)
-        if document is None and (moved := self._before_move(names, address.unit)):
-            return moved
-        obstacle = before.obstacle(recorded or address.unit) or before.obstacle(stored)
-        # A removed unit waits for its teardown, which says nothing about its receipt.
-        if obstacle is not None and not (document and self._has_left(document)):
-            return Unavailable(obstacle)
+        if document is None:
+            moved = self._follow_move(names, address.unit)
+            if moved is not None:
+                return moved
+        obstacle = outcome.obstacle(recorded or address.unit) or outcome.obstacle(stored)
+        if obstacle is not None:
+            # A removed unit waits for its teardown, which says nothing about its receipt.
+            awaits_teardown = document is not None and self._has_left(document)
+            if not awaits_teardown:
+                return Unavailable(obstacle)
+        # Otherwise the consumer would be told to wait for a receipt that never comes.
         if document is None and self._was_removed(names, address.unit):
             return _removed(address, environment)
         return self._receipt(names, address, stored)
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
         """Find a moved unit by its uid, because it may have been renamed or moved again."""
-        for environment in sorted(self.environments, key=lambda name: name != former.moved_to):
+        destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
+        for environment in destination_first:
             names = self._names(environment)
             if isinstance(names, NylError):
+                # An unreadable destination does not show that the unit is gone.
                 if environment == former.moved_to:
                     return UnitAddress(former.unit.name, environment), _unreadable(environment, names)
-            elif stored := names.name_of(former.unit.uid):
+                continue
+            stored = names.name_of(former.unit.uid)
+            if stored:
                 address = UnitAddress(stored, environment)
                 return address, self._receipt(names, address, stored)
         return None
 
-    def _before_move(self, names: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
+    def _follow_move(self, names: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
         """Read a producer that the consumer's source places in the environment that it has since left."""
         refs = SourceRemote(self.states.workspace).refs
         for former in reversed(former_units(names.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
+            # A source that contains the move does not mean the moved unit by its old address.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
             found = self.moved(former)
-            return found[1] if found else None
+            if found is None:
+                return None
+            _, producer = found
+            return producer
         return None
 
     def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
@@ -239,8 +274,13 @@ class ForeignProducers(Struct, dict=True):
     def _environment_of(self, address: UnitAddress) -> str:
         """Return the current name of a producer's environment. If several have had that name, it means the oldest."""
         name = address.environment or ""
-        later = (self._names(other) for other in self._later_environments if other != name)
-        renamed = [each.state for each in later if isinstance(each, RecordedNames) and name in each.environment_names]
+        renamed = []
+        for other in self._later_environments:
+            if other == name:
+                continue
+            names = self._names(other)
+            if isinstance(names, RecordedNames) and name in names.environment_names:
+                renamed.append(names.state)
         if not renamed:
             return name
         oldest = min(renamed, key=lambda state: state.record.initialized_at)
@@ -254,6 +294,7 @@ class ForeignProducers(Struct, dict=True):
             error = self._names(other)
             if not isinstance(error, NylError):
                 continue
+            # The unreadable state may be that of the renamed environment, so the producer may well exist.
             if error.diagnostic.code not in _NOT_MOVED:
                 return _unreadable(other, error)
             move = command("state move", other, from_environment=name)
@@ -261,11 +302,13 @@ class ForeignProducers(Struct, dict=True):
         return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
 
     def _receipt(self, names: RecordedNames, address: UnitAddress, stored: str) -> ProducerReceipt | Unavailable:
+        """Read the record with the name `stored`. If it is unreadable and waiting does not help, add the fix."""
         state = names.state
         document = state.desired.get(stored)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
             declared = names.declared_at(self._source.commit).get(address.unit)
-            if declared is not None and not _has_kind(declared, document):  # The consumer wants its successor.
+            # The unit changed its kind. The consumer wants the successor's outputs, not those of this record.
+            if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
         read_artifact = stored_artifact(self.states.store(self.environments[state.environment]))
         producer = recorded_producer_receipt(
@@ -282,9 +325,8 @@ class ForeignProducers(Struct, dict=True):
             return producer
         has_left = self._has_left(document)
         if has_left or is_permitted(document):
-            return Unavailable(
-                producer.reason, fix=_recovery(address, document, has_left=has_left), is_lasting=has_left
-            )
+            fix = _recovery(address, document, has_left=has_left)
+            return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
 
     def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
@@ -294,7 +336,10 @@ class ForeignProducers(Struct, dict=True):
         current = self._current(environment)
         assert isinstance(names, RecordedNames)
         document = next(each for each in names.state.desired.values() if each.unit.uid == producer.provenance.uid)
-        if current is None or not (self._has_left(document) or names.is_unchanged(document, current.source.commit)):
+        if current is None:
+            return None
+        keeps_its_receipt = self._has_left(document) or names.is_unchanged(document, current.source.commit)
+        if not keeps_its_receipt:
             return None
         restore = f"let {environment}/{document.unit.name} provide it again and run "
         fix = Sentence("deploy a commit that does not read it, or ", restore, command("reconcile", environment))
@@ -307,11 +352,22 @@ class ForeignProducers(Struct, dict=True):
             return unit
         declared = self._declared(state.environment)
         if unit not in declared:
-            return next((new for new, declaration in declared.items() if unit in declaration.former_names), unit)
+            # The consumer uses a name that the producer lists in `movedFrom`.
+            for new, declaration in declared.items():
+                if unit in declaration.former_names:
+                    return new
+            return unit
+        # The consumer uses the new name, but the producer's environment may not have applied the rename yet.
         listed = {unit, *declared[unit].former_names}
         leaving = {old: document for old, document in state.desired.items() if old not in declared}
-        moved_back = (old for old, document in leaving.items() if listed.intersection(former_names(document)))
-        return next(iter(listed & leaving.keys()), None) or next(moved_back, unit)
+        old_names = listed & leaving.keys()
+        if old_names:
+            return next(iter(old_names))
+        # After the revert of a rename, only the record still has both names.
+        for old, document in leaving.items():
+            if listed.intersection(former_names(document)):
+                return old
+        return unit
 
     def _has_left(self, document: DesiredUnit) -> bool:
         """Return whether a unit has left the ownership set, and its next reconcile will not restore it."""
@@ -321,14 +377,21 @@ class ForeignProducers(Struct, dict=True):
         if current is None:
             return False
         names = {document.unit.name, *former_names(document)}
-        units = (unit for unit in current.rendering.units.values() if _has_kind(unit, document))
-        return not any(names.intersection((unit.name, *unit.former_names)) for unit in units)
+        for unit in current.rendering.units.values():
+            if _has_kind(unit, document) and names.intersection((unit.name, *unit.former_names)):
+                return False
+        return True
 
     def _was_removed(self, names: RecordedNames, unit: str) -> bool:
         """Return whether an environment's source has removed an unrecorded unit, rather than not added it yet."""
-        current = self._current(names.state.environment) if names.state.environment_record else None
-        if current is None or any(unit in (each.name, *each.former_names) for each in current.rendering.units.values()):
+        if names.state.environment_record is None:
             return False
+        current = self._current(names.state.environment)
+        if current is None:
+            return False
+        if any(unit in (each.name, *each.former_names) for each in current.rendering.units.values()):
+            return False
+        # Only the consumer's source declares the unit. If their merge base did too, the producer's side removed it.
         with suppress(NylError):
             refs = SourceRemote(self.states.workspace).refs
             base = fetch_merge_base(refs, self._source.tip, current.source.commit)
@@ -347,6 +410,7 @@ class ForeignProducers(Struct, dict=True):
         return self._rendered[environment]
 
     def _names(self, environment: str) -> RecordedNames | NylError:
+        """Return an environment's state with the names of its units, or the error from reading it."""
         if environment not in self._read:
             try:
                 _, state = self.states.read(self.environments[environment])
@@ -358,6 +422,10 @@ class ForeignProducers(Struct, dict=True):
 
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
     return (unit.api_version, unit.kind) == (document.unit.api_version, document.unit.kind)
+
+
+def _without_receipt(address: UnitAddress) -> Unavailable:
+    return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
 
 
 def _unreadable(environment: str, error: NylError) -> Unavailable:

@@ -1,13 +1,16 @@
 """Prevent unintended rollbacks by comparing the source commit with the deployed commits.
 
-CI jobs can run out of order. If the job of commit 2 has finished, the job of commit 1 stops in `check_source` with
-NYL-SOURCE-SUPERSEDED. `_Comparison` gathers the facts, and `find_rollback` in `engine/rules/ancestry.py` decides.
+CI jobs can run out of order. Suppose that the job of commit 1 starts after commit 2 was pushed. It can stop with
+NYL-SOURCE-SUPERSEDED in three places:
 
-If commit 2 is not deployed yet, `newer_tip` finds it. `engine/run/newer_tip.py` then stops the job of commit 1 only
-if commit 2 undoes its work.
+* Commit 2 is deployed, or an interrupted run may have deployed it. `_Comparison.check_history` gathers the facts, and
+  stops the job if `find_rollback` in `engine/rules/ancestry.py` says so.
+* Commit 2 changed the Environment's `spec.source`, and the job would undo that. `_Comparison.check_field` stops it.
+  The field is read from the working tree, so the history of the commit that it selects does not show the change.
+* Commit 2 is not deployed yet. `newer_tip` finds it, and `engine/run/newer_tip.py` stops the job only if commit 2
+  undoes its work.
 
-`spec.source` is checked separately. It is read from the working tree, so the history of the commit that it selects does
-not show that a newer commit has replaced the field.
+`check_source` performs the first two checks before any unit is resolved. --source skips all three.
 """
 
 import re
@@ -73,16 +76,25 @@ class CheckoutSource(Struct, frozen=True):
                 newer = self._declared_at(tip)
                 if newer is None or newer == self.declared:
                     continue
-                if self._declared_at(fetch_merge_base(self.remote.refs, head, tip) or head) == self.declared:
+                # A checkout that edited the field itself differs from the branch on purpose, and is not outdated.
+                base = fetch_merge_base(self.remote.refs, head, tip) or head
+                if self._declared_at(base) == self.declared:
                     yield ref, tip, self._pin(newer)
 
     def is_pinned_upstream(self, commit: str) -> bool:
         """Return whether the default branch pins a commit, as far as that is known without a round trip."""
-        tips = set(self.remote.fetched_tips(["HEAD"])) - {self.workspace.head}
-        return any(source and self._pin(source) == commit for source in map(self._declared_at, tips))
+        for tip in self.remote.fetched_tips(["HEAD"]):
+            if tip == self.workspace.head:
+                continue
+            source = self._declared_at(tip)
+            if source is not None and self._pin(source) == commit:
+                return True
+        return False
 
     def _pin(self, source: EnvironmentSource) -> str | None:
-        return self.promoted.get(source.promotion_path) if source.promotion_path else source.commit
+        if source.promotion_path:
+            return self.promoted.get(source.promotion_path)
+        return source.commit
 
     def _declared_at(self, commit: str) -> EnvironmentSource | None:
         with suppress(NylError):
@@ -103,10 +115,12 @@ class Deployed:
     def resolve_snapshot(self, *, fetch: bool = False) -> None:
         """Replace a snapshot with its base commit. Snapshots are in the state's history, which may need a `fetch`."""
         repository = self._access.repository
-        if fetch and repository.is_shallow and repository.resolve(self.commit) is None:
+        may_fetch = fetch and repository.is_shallow
+        if may_fetch and repository.resolve(self.commit) is None:
             self._access.remote.fetch_commits([self.commit], 1)
         if not repository.would_fetch_history(self.commit):
-            self.commit = base_of(repository.git("cat-file", "commit", self.commit).stdout) or self.commit
+            content = repository.git("cat-file", "commit", self.commit).stdout
+            self.commit = base_of(content) or self.commit
 
     @property
     def may_be_override(self) -> bool:
@@ -114,7 +128,9 @@ class Deployed:
         if self.desired is None:
             return True
         transition = last_change(self._access.remote, self.desired, self._access.paths.environment)
-        message = self._access.message(transition) if transition else ""
+        if not transition:
+            return False
+        message = self._access.message(transition)
         # `nyl recover` records an interrupted run's commit, which is no better known after the import.
         return _OVERRIDE.search(message) is not None or f"{OPERATION}: recover" in message.splitlines()
 
@@ -129,29 +145,47 @@ def check_source(
     """
     environment = prepared.environment
     source = prepared.source
+    # A tip that was fetched before the state may be older than the deployed commit. This marks later fetches as recent.
     workspace.watched_refs.states.update((snapshot.desired_commit, _read_at(snapshot)))
+    # A force push may have dropped the source commit since it was selected.
     confirm_reachable(workspace, environment)
+    # A preview runs the commit that its state records, so only another command can have replaced it.
     if environment.is_preview:
         from nyl.engine.prepare.previews import check_unchanged
 
         check_unchanged(environment, snapshot)
         return ()
     commit = source.snapshot.base if source.snapshot else source.commit
-    # The user chose an override or a promotion on purpose, even if it goes back. A proposal is not deployed.
-    if commit is None or source.override is not None or source.is_proposal:
+    if commit is None:
         return ()
+    # The user chose an override on purpose, even if it goes back. A proposal is not deployed.
+    if source.override is not None or source.is_proposal:
+        return ()
+    # A promoted commit comes from the state, so an old job cannot have an outdated one.
     if environment.source.promotion_path:
         return _replaced_override(workspace, prepared, store, snapshot)
+    warnings = _check_deployed_commits(workspace, prepared, store, snapshot, commit)
+    return (*warnings, *_replaced_override(workspace, prepared, store, snapshot))
+
+
+def _check_deployed_commits(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot, commit: str
+) -> list[Diagnostic]:
+    """Raise NYL-SOURCE-SUPERSEDED if `commit` would roll back a deployed commit. Warn if that cannot be checked."""
+    environment = prepared.environment
     remote = SourceRemote(workspace)
-    declared = EnvironmentSource() if source.snapshot else environment.source
+    # --worktree deploys the working tree, whatever `spec.source` selects.
+    declared = EnvironmentSource() if prepared.source.snapshot else environment.source
     promoted = {path: record.source_commit for path, record in snapshot.promotions.items()}
     field = CheckoutSource(workspace, remote, environment.name, declared, promoted)
     warnings = {}
-    for deployed in _deployed_commits(workspace, store, snapshot, source.commit):
+    for deployed in _deployed_commits(workspace, store, snapshot, prepared.source.commit):
         comparison = _Comparison(workspace, remote, environment, field, commit, deployed)
         comparison.check_field()
         # A pin may go back on purpose, and `check_field` has rejected an outdated one.
-        if declared.commit is not None or comparison.contains_deployed:
+        if declared.commit is not None:
+            continue
+        if comparison.contains_deployed:
             continue
         # A tip that changes nothing cannot roll back, so it is not worth fetching the deployed commit's history.
         is_costly = bool(deployed.desired) and comparison.is_tip_without_history
@@ -160,7 +194,7 @@ def check_source(
             comparison.check_history()
         if comparison.warning is not None:
             warnings[deployed.commit] = comparison.warning
-    return (*warnings.values(), *_replaced_override(workspace, prepared, store, snapshot))
+    return list(warnings.values())
 
 
 def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> str | None:
@@ -173,20 +207,23 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     source = prepared.source
     is_explicit = source.override is not None or source.is_proposal or source.snapshot is not None
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
+    # Someone chose this commit, so it is not the accident of a late job.
     if is_explicit or is_pinned:
         return None
     remote = SourceRemote(workspace)
+    is_checkout = environment.source.revision is None
     if not environment.allow_unprotected_source:
-        tip = next(iter(newer_tips(remote, environment, source.commit, _read_at(snapshot))), None)
-    elif environment.source.revision is None and ci_run(workspace.environ):
+        tips = newer_tips(remote, environment, source.commit, _read_at(snapshot))
+        tip = next(iter(tips), None)
+    elif is_checkout and ci_run(workspace.environ):
         # A person may deploy any commit here, but a late job must not deploy one that its branch has reverted.
         tip = _checkout_branch_tip(remote, source.commit, _read_at(snapshot))
     else:
         tip = None
     if tip is None:
         return None
-    # Checked last, because listing the tags takes a round trip.
-    if environment.source.revision is None and _is_tag_checkout(workspace, remote, source.commit):
+    # A release tag is deployed although its branch has moved on. Checked last, because it takes a round trip.
+    if is_checkout and _is_tag_checkout(workspace, remote, source.commit):
         return None
     if not workspace.is_local:
         fetch_trees(workspace.repository, [tip])
@@ -197,7 +234,9 @@ def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
     """Return the environment's record at the last imported reconcile's commit, or None if unchanged."""
     record = ledger.snapshot.environment_record
     commits = _source_commits(ledger.takeover.runs)
-    if record is None or not commits or commits[-1] == record.source_commit:
+    if record is None or not commits:
+        return None
+    if commits[-1] == record.source_commit:
         return None
     return replace(record, source_commit=commits[-1])
 
@@ -205,9 +244,12 @@ def imported_record(ledger: Ledger) -> EnvironmentRecord | None:
 def _checkout_branch_tip(remote: SourceRemote, commit: str, as_of: str | None) -> str | None:
     """Return the tip of the checkout's branch if it is ahead of the commit."""
     branch = remote.checkout_branch
-    tips = remote.current_tips(branch, as_of=as_of) if branch else ()
-    ahead = (tip for tip in tips if tip != commit and precedes(remote.repository, remote.refs, commit, tip, ()))
-    return next(ahead, None)
+    if not branch:
+        return None
+    for tip in remote.current_tips(branch, as_of=as_of):
+        if tip != commit and precedes(remote.repository, remote.refs, commit, tip, ()):
+            return tip
+    return None
 
 
 def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) -> bool:
@@ -233,12 +275,17 @@ def _replaced_override(
     """Warn about the units that lose changes which were deployed with --source, such as a hotfix."""
     record = snapshot.environment_record
     commit = prepared.source.commit
-    name = prepared.name
-    if record is None or record.source_commit == commit or not _is_override(prepared, store, snapshot):
+    if record is None or record.source_commit == commit:
+        return ()
+    if not _is_override(prepared, store, snapshot):
         return ()
     remote = SourceRemote(workspace)
-    is_kept = cache(lambda deployed: precedes(workspace.repository, remote.refs, deployed, commit, ()))
-    if is_kept(record.source_commit):
+
+    @cache
+    def is_merged(deployed: str) -> bool | None:
+        return precedes(workspace.repository, remote.refs, deployed, commit, ())
+
+    if is_merged(record.source_commit):
         return ()
     units = []
     for unit in record.ownership:
@@ -246,22 +293,28 @@ def _replaced_override(
         if desired is None:
             continue
         text = _going_back(prepared, desired, record.ownership)
-        if text and not is_kept(desired.source_commit):
+        # A unit that was last deployed from a merged commit has no change of the override to lose.
+        if text and not is_merged(desired.source_commit):
             units.append(text)
     if not units:
         return ()
-    hotfix = record.source_commit[:12]
+    return (_override_warning(prepared, record.source_commit, units),)
+
+
+def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
+    name = prepared.name
+    hotfix = override[:12]
     path = prepared.environment.source.promotion_path
-    keep = Sentence("merge it and run ", command("promote", path=path)) if path else "merge it"
-    return (
-        Diagnostic(
-            Code.SOURCE_OVERRIDE_ENDED,
-            f"{name} returns from commit {hotfix}, which was deployed with --source, to {commit[:12]}. "
-            f"These units go back: {', '.join(units)}.",
-            Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix)),
-            Severity.WARNING,
-            name,
-        ),
+    keep = "merge it"
+    if path:
+        keep = Sentence("merge it and run ", command("promote", path=path))
+    return Diagnostic(
+        Code.SOURCE_OVERRIDE_ENDED,
+        f"{name} returns from commit {hotfix}, which was deployed with --source, to {prepared.source.commit[:12]}. "
+        f"These units go back: {', '.join(units)}.",
+        Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix)),
+        Severity.WARNING,
+        name,
     )
 
 
@@ -272,10 +325,13 @@ def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: C
         return None if _declares(prepared, desired) else name
     known = {name, *former_names(desired)}
     for new, unit in prepared.units.items():
-        if new not in recorded and not known.isdisjoint((new, *unit.rendered.former_names)):
-            has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
-            has_same_files = desired.inputs.files == prepared.inputs[new].record.files
-            return None if has_same_spec and has_same_files else f"{name} (renamed to {new})"
+        if new in recorded or known.isdisjoint((new, *unit.rendered.former_names)):
+            continue
+        has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
+        has_same_files = desired.inputs.files == prepared.inputs[new].record.files
+        if has_same_spec and has_same_files:
+            return None
+        return f"{name} (renamed to {new})"
     return f"{name} (leaves)"
 
 
@@ -284,8 +340,11 @@ def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: Sta
     promotion = prepared.source.promotion
     record = snapshot.environment_record
     access = store.access
-    if promotion and record and promotion.sequence <= (record.applied_promotion_sequence or 0):
-        return True
+    if promotion is not None and record is not None:
+        # If the promoted commit was already applied, only --source can have replaced it since.
+        applied = record.applied_promotion_sequence or 0
+        if promotion.sequence <= applied:
+            return True
     path = f":(top,literal){access.paths.environment}"
     message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", path).stdout
     return _OVERRIDE.search(message.decode(errors="replace")) is not None
@@ -326,7 +385,11 @@ def _source_commits(runs: Mapping[str, RunRef]) -> list[str]:
 
 
 class _Comparison(Struct, dict=True):
-    """The `History` of a source commit and a deployed commit, fetched as the rules ask for it."""
+    """Compares a source commit with one deployed commit.
+
+    Its properties implement `History` in `engine/rules/ancestry.py`, which documents them. Most of them may fetch, so
+    each is computed only when a check asks for it.
+    """
 
     workspace: Workspace
     remote: SourceRemote
@@ -335,24 +398,40 @@ class _Comparison(Struct, dict=True):
     commit: str
     deployed: Deployed
     warning: Diagnostic | None = None
+    """Set once a check has needed the deployed commit's history, and did not find it."""
 
     def check_field(self) -> None:
-        """Reject a `source` field that a newer commit has replaced, if it would go back or undo a newer pin."""
-        declared = self.field.declared
-        deployed = self.deployed
-        may_differ = declared.commit or (declared.revision and not self.contains_deployed)
-        if deployed.commit == self.commit or not (may_differ or self.field.is_pinned_upstream(deployed.commit)):
+        """Raise NYL-SOURCE-SUPERSEDED if the checkout's `spec.source` would undo a newer value of that field.
+
+        Suppose that commit 1 pins version 5, and commit 2 rolls back by pinning version 4. The late job of commit 1
+        would deploy version 5 again, which the history of those versions shows as a step forward.
+        """
+        if self.deployed.commit == self.commit or not self._may_undo_newer_field():
             return
-        for ref, tip, pin in self.field.replacements(deployed.desired):
-            if pin == deployed.commit or self.is_older:
+        for ref, tip, pin in self.field.replacements(self.deployed.desired):
+            undoes_newer_pin = pin == self.deployed.commit
+            if undoes_newer_pin or self.is_older:
                 relation = f"comes from an outdated `spec.source` (see commit {tip[:12]}) and would replace"
                 raise self._superseded(relation, self.remote.update_step(ref, tip))
 
+    def _may_undo_newer_field(self) -> bool:
+        """Return whether the search for a newer `spec.source` is needed. It may fetch, so most runs skip it."""
+        declared = self.field.declared
+        if declared.commit:
+            return True
+        if declared.revision and not self.contains_deployed:
+            return True
+        # A checkout from before the field was pinned would undo the pin, even if it contains the pinned commit.
+        return self.field.is_pinned_upstream(self.deployed.commit)
+
     def check_history(self) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the source commit would roll back the deployed one."""
-        if self.workspace.is_local and self._follows is Follows.ANY_CHECKOUT and self.is_older is None:
-            return  # Offline, a checkout that seems up to date still gets the warning.
-        if rollback := find_rollback(self._follows, self):
+        # Offline, a checkout may only seem up to date. If `is_older` cannot tell, the run continues with its warning.
+        is_offline_checkout = self.workspace.is_local and self._follows is Follows.ANY_CHECKOUT
+        if is_offline_checkout and self.is_older is None:
+            return
+        rollback = find_rollback(self._follows, self)
+        if rollback is not None:
             raise self._superseded(rollback, self._next_step())
 
     @cached_property
@@ -371,28 +450,23 @@ class _Comparison(Struct, dict=True):
 
     @cached_property
     def is_older(self) -> bool | None:
+        """Whether the source commit is an ancestor of the deployed one. If that is unknown, this sets `warning`."""
         recorded = self.deployed.commit
-        name = self.environment.name
         is_older = self._precedes(recorded)
+        # A commit that is not in the source's history may be a snapshot from --worktree, which counts as its base.
         if not self._contains(recorded):
             self.deployed.resolve_snapshot(fetch=True)
-        # The deployed commit was a worktree snapshot, so compare with its base.
-        if self.deployed.commit != recorded:
-            is_older = self.deployed.commit != self.commit and self._precedes(self.deployed.commit)
+        base = self.deployed.commit
+        if base != recorded:
+            is_older = base != self.commit and self._precedes(base)
         if is_older is None:
-            self.warning = Diagnostic(
-                Code.SOURCE_MISSING,
-                f"Cannot check for a rollback: {name} was reconciled at commit {self.deployed.commit}, whose history "
-                f"was not found in {self.remote.description}.",
-                Sentence(f"if {self.commit} is outdated, run `git pull`, then ", command("reconcile", name)),
-                Severity.WARNING,
-                name,
-            )
+            self.warning = self._missing_history_warning()
         return is_older
 
     @property
     def is_unpulled(self) -> bool:
-        return self.workspace.is_local and not self.workspace.repository.is_shallow and self.is_older is None
+        is_offline_full_clone = self.workspace.is_local and not self.workspace.repository.is_shallow
+        return is_offline_full_clone and self.is_older is None
 
     @property
     def may_be_override(self) -> bool:
@@ -408,20 +482,36 @@ class _Comparison(Struct, dict=True):
 
     @property
     def lacks_deployed_commits(self) -> bool:
-        if not self._tips or self.is_older is None or self._contains(self.deployed.commit):
+        # A commit that is up to date with its branch may replace another branch, or a history that was rewritten.
+        if not self._tips:
             return False
-        if self._follows is Follows.ANY_CHECKOUT and self.remote.checkout_branch is None and not self.is_older:
-            return False  # The default branch was only a guess, and this commit is on another one.
-        return any(map(self._lacks_deployed_commits_of, self._tips))
+        # A deployed commit that is lost must not stop every later run.
+        if self.is_older is None:
+            return False
+        if self._contains(self.deployed.commit):
+            return False
+        # `_tips` assumed the default branch, but a commit that is not older than the deployed one is on another.
+        is_branch_assumed = self._follows is Follows.ANY_CHECKOUT and self.remote.checkout_branch is None
+        if is_branch_assumed and not self.is_older:
+            return False
+        return any(self._lacks_deployed_commits_of(tip) for tip in self._tips)
 
     def _lacks_deployed_commits_of(self, tip: str) -> bool:
+        """Return whether the source commit lacks the newest commit of a branch that is also deployed."""
         shared = fetch_merge_base(self.remote.refs, tip, self.deployed.commit)
         if shared is None or search_history(self.remote.refs, shared, [self.commit]):
             return False
-        # An unpushed commit may have amended or rebased them on purpose.
+        return not self._is_rewrite(shared, tip)
+
+    def _is_rewrite(self, shared: str, tip: str) -> bool:
+        """Return whether the source commit lacks `shared` on purpose, after an amend or a rebase that is not pushed."""
         may_be_unpushed = self._follows is Follows.ANY_CHECKOUT or self.workspace.is_local
-        is_rewrite = may_be_unpushed and not self._precedes(tip) and not self.is_older
-        return not (is_rewrite and was_on_branch(self.workspace.repository, shared, self._tips[tip]))
+        if not may_be_unpushed:
+            return False
+        if self._precedes(tip) or self.is_older:
+            return False
+        # A local commit in a clone that has never pulled `shared` is outdated, not a rewrite.
+        return was_on_branch(self.workspace.repository, shared, self._tips[tip])
 
     @property
     def _follows(self) -> Follows:
@@ -435,10 +525,15 @@ class _Comparison(Struct, dict=True):
         remote = self.remote
         as_of = self.deployed.desired
         revision = self.field.declared.revision
-        tips = dict.fromkeys(remote.revision_tips(revision, as_of)[:1], revision) if revision else {}
-        if self._follows is Follows.PROTECTED_CHECKOUT:
+        tips = {}
+        if revision:
+            # If a branch and a tag have this name, the branch comes first.
+            tips = dict.fromkeys(remote.revision_tips(revision, as_of)[:1], revision)
+        elif self._follows is Follows.PROTECTED_CHECKOUT:
             tips = newer_tips(remote, self.environment, self.commit, as_of)
-        if self._follows is Follows.ANY_CHECKOUT or (self.workspace.is_local and not revision):
+        # These checkouts may have unpushed commits, so their branch counts even if it does not contain them.
+        is_offline_checkout = self.workspace.is_local and not revision
+        if self._follows is Follows.ANY_CHECKOUT or is_offline_checkout:
             branch = remote.checkout_branch or remote.default_pattern
             tips |= dict.fromkeys(remote.current_tips(branch, as_of=as_of), branch)
         return {tip: ref for tip, ref in tips.items() if not self._contains(tip)}
@@ -454,11 +549,23 @@ class _Comparison(Struct, dict=True):
             return "try again"
         if _is_tag_checkout(self.workspace, self.remote, self.commit):
             return f"check out a tag that contains {self.deployed.commit} and try again"
-        for tip, ref in self._tips.items():
-            return self.remote.update_step(ref, tip)
+        if self._tips:
+            tip = next(iter(self._tips))
+            return self.remote.update_step(self._tips[tip], tip)
         if self.workspace.is_local:
             return "run `git pull` and try again"
         return f"run `git merge {self.deployed.commit}`, push and try again"
+
+    def _missing_history_warning(self) -> Diagnostic:
+        name = self.environment.name
+        return Diagnostic(
+            Code.SOURCE_MISSING,
+            f"Cannot check for a rollback: {name} was reconciled at commit {self.deployed.commit}, whose history "
+            f"was not found in {self.remote.description}.",
+            Sentence(f"if {self.commit} is outdated, run `git pull`, then ", command("reconcile", name)),
+            Severity.WARNING,
+            name,
+        )
 
     def _superseded(self, relation: str, step: str) -> NylError:
         name = self.environment.name
@@ -478,7 +585,12 @@ class _Comparison(Struct, dict=True):
 def _declares_recorded(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
     """Return whether the source commit provably declares what the state records, and need not be recorded itself."""
     record = snapshot.environment_record
-    if record is None or prepared.can_settle or record.document != prepared.environment.document:
+    if record is None:
+        return False
+    # Attestations and promotions refer to the commit, so the run records it even if no unit changes.
+    if prepared.can_settle:
+        return False
+    if record.document != prepared.environment.document:
         return False
     if set(record.ownership) != prepared.units.keys():
         return False
