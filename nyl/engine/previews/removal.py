@@ -46,6 +46,7 @@ from nyl.state.model.documents import (
     DesiredUnit,
     LifecycleState,
     ObservedUnit,
+    TeardownRequested,
 )
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
@@ -157,17 +158,31 @@ class _Removal(TeardownRun):
 
     def _with_request(self, ledger: Ledger, name: str) -> DesiredUnit:
         observed = ledger.observed_of(name)
-        document = for_teardown(_with_failed_execution(ledger.recorded[name], observed), observed)
-        if name in self.refused and observed is not None and observed.receipt is not None:
-            # A killed run may have recorded a backend that it was never allowed to use.
-            document = without_attempts(document, observed)
+        document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refused)
         versions = (self._corrected.get(name, document), *attempts_of(document, observed).versions)
         destroys = any(map(self._lifecycle.kinds.tears_down, versions)) and not self.refused.get(name)
-        intent = DeletionIntent.TEARDOWN if destroys else DeletionIntent.RETAIN
-        deletion = Deletion(DeletionReason.DECOMMISSION, intent, requested=self._intent.requested)
-        if document.deletion is not None:
-            deletion = replace(deletion, teardown=document.deletion.teardown)
-        return replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion, twin=None)
+        return with_removal_request(document, self._intent.requested, destroys=destroys)
+
+
+def document_to_remove(recorded: DesiredUnit, observed: ObservedUnit | None, *, was_refused: bool) -> DesiredUnit:
+    """Return the document that a preview's unit is torn down with, including the failed executions to tear down.
+
+    `was_refused` is true if an earlier attempt at this removal refused the unit's claims.
+    """
+    document = for_teardown(_with_failed_execution(recorded, observed), observed)
+    if was_refused and observed is not None and observed.receipt is not None:
+        # A killed run may have recorded a backend that it was never allowed to use.
+        return without_attempts(document, observed)
+    return document
+
+
+def with_removal_request(document: DesiredUnit, requested: TeardownRequested, *, destroys: bool) -> DesiredUnit:
+    """Mark a preview's unit to be torn down, or else released. A teardown that has started keeps its progress."""
+    intent = DeletionIntent.TEARDOWN if destroys else DeletionIntent.RETAIN
+    deletion = Deletion(DeletionReason.DECOMMISSION, intent, requested=requested)
+    if document.deletion is not None:
+        deletion = replace(deletion, teardown=document.deletion.teardown)
+    return replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion, twin=None)
 
 
 def _open_states(workspace: Workspace, name: str | None = None) -> States:

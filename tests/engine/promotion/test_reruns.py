@@ -12,14 +12,17 @@ from tests.engine.rules.tables import table
 OLD = {"values": {"version": 1}}
 
 
-def listed(*units, condition=None, files=(), kept=(), is_script=True):
+def listed(*units, condition=None, files=(), kept=(), held=(), unknown=(), is_script=True):
     """`db` and its consumer `web` are deployed, and a rollback declares `units`. Return the scripts and the fix."""
     estate = Estate(db(), web())
     estate.run()
     if condition:
         estate.record(replace(estate.state.observed["db"], condition=condition))
+    for name in held:
+        estate.hold(name)
     resolutions = estate.declare(*units).resolutions()
     resolutions |= {name: replace(resolutions[name], kept_commit=S) for name in kept}
+    resolutions |= {name: replace(resolutions[name], key=None) for name in unknown}
     inputs = {name: SimpleNamespace(record=InputRecord(files)) for name in estate.units}
     checked = estate.units
     if not is_script:
@@ -53,6 +56,8 @@ def web():
         "a consumer with other files": ([db(**OLD), web()], {"files": (InputFile("a", ""),)}, "db, web."),
         "failed": ([db(**OLD)], {"condition": failed()}, "db. Recover."),
         "failed and forward-only": ([db(**OLD), unit("web")], {"condition": failed(), "kept": ["db"]}, "web."),
+        "failed and held": ([db(**OLD), unit("web")], {"condition": failed(), "held": ["db"]}, "web."),
+        "its key needs a fingerprint": ([db(**OLD)], {"unknown": ["db"]}, "db (if its inputs change)."),
         "failed for now": ([db(**OLD)], {"condition": failed(retryable=True)}, "db."),
         "failed and idempotent": ([db(**OLD, idempotent=True)], {"condition": failed()}, "db. Recover."),
         "a failed teardown": (

@@ -111,6 +111,12 @@ def test_the_removing_commit_is_found_for_the_check_of_unreadable_files(declarin
     assert set(find_lineage("db", graph, lambda commit: [OWN] * (commit in declaring.split())).removals) == removals
 
 
+@table("declaring, roots", {"never declared": ("", ("base",)), "declared in the first commit": ("base", ())})
+def test_a_search_without_a_declaration_reports_where_the_history_ends(declaring, roots):
+    graph = {"tip": ["base"], "base": []}
+    assert find_lineage("db", graph, lambda commit: [OWN] * (commit == declaring)).roots == roots
+
+
 def test_a_branch_from_before_the_unit_ends_the_search_where_it_forked() -> None:
     graph = {"merge": ["gone", "side"], "side": ["base"], "gone": ["added"], "added": ["base"], "base": []}
     declared = {"merge": [], "side": [], "gone": [], "added": [OWN]}

@@ -164,7 +164,11 @@ def test_a_unit_is_partly_removed_once_its_teardown_had_effects(document, known,
 
 @table(
     "known, condition",
-    {"a teardown's": (TEARDOWN_FAILED, None), "an execution's": (observed(condition=uncertain()), uncertain())},
+    {
+        "a teardown's": (TEARDOWN_FAILED, None),
+        "an execution's": (observed(condition=uncertain()), uncertain()),
+        "none": (observed(), None),
+    },
 )
 def test_a_returning_unit_loses_only_its_teardowns_condition(known, condition):
     assert without_teardown_condition(known).condition == condition

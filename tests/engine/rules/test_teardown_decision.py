@@ -5,7 +5,7 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.model.stops import Cause
+from nyl.engine.model.stops import Cause, Grant
 from nyl.engine.rules.permissions import Ceiling, Consent, Permission
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
@@ -264,10 +264,16 @@ def test_a_stop_tells_whether_the_teardown_needs_an_approval_and_has_a_plan(case
         "unapproved": (facts(REQUESTED, policy=BY_KEY), True),
         "behind a consumer": (facts(REQUESTED, consumers=WEB), False),
         "not in the reviewed plan": (facts(review=UNREVIEWED), False),
+        "an approval overrides the reviewed plan": (facts(review=replace(UNREVIEWED, lifted_by=Grant())), True),
     },
 )
 def test_a_stop_offers_options_only_if_they_would_start_the_teardown(case, has_grant):
     assert (decide_teardown(case, allow_teardown=False).stop.lifted_by is not None) is has_grant
+
+
+@table("case, has_reason", {"automatic": (facts(), False), "manual": (facts(policy=BY_KEY), True)})
+def test_an_unpermitted_teardown_also_says_that_it_needs_an_approval(case, has_reason):
+    assert bool(decide_teardown(case, allow_teardown=False).reason) is has_reason
 
 
 def test_a_ready_teardown_has_no_stop():

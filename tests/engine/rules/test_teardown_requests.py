@@ -153,6 +153,12 @@ def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
     assert decisions.keys() - rejected_teardowns(decisions, ["denied"]) == {"free", "later", "twin"}
 
 
+def test_a_second_request_does_not_replace_the_first_requester():
+    first = with_teardown_request(ACTIVE, NAMED, TEARDOWN)
+    again = TeardownIntent(replace(ASKED, by="bob"))
+    assert with_teardown_request(first, again, TEARDOWN).deletion.requested == ASKED
+
+
 def test_a_request_keeps_the_hold_of_a_unit_that_is_already_torn_down():
     document = replace(HELD, unit=replace(HELD.unit, uid=None))
     assert with_teardown_request(document, HELD_AFTER, TEARDOWN) == document
