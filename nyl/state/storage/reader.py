@@ -4,12 +4,12 @@ Each environment's most recent state is cached, so that reading it again parses 
 are read in one batch and validated.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
-from msgspec import DecodeError, Struct, json
+from msgspec import DecodeError, Struct, json, structs
 
 from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
@@ -74,6 +74,12 @@ class CachedState(Struct, frozen=True):
     """By type and unit."""
     attestations: Section[Attestations] = Section()
     promotions: Section[PromotionRecord] = Section()
+
+    def documents(self) -> Iterator[object]:
+        """Yield the documents of all sections."""
+        for value in structs.astuple(self):
+            if isinstance(value, Section):
+                yield from value.documents.values()
 
 
 class StoredFile(Struct, frozen=True):
@@ -388,9 +394,9 @@ class StateCache:
 
     def keep(self, state: CachedState) -> None:
         """Replace the cached state, provided that it decodes to an equal value."""
-        data = json.encode(state)
-        if _decode(data) == state:
-            self._table.put(self._environment, data)
+        # Decoding one document at a time avoids a second copy of the state, which would set a run's peak memory.
+        if all(_survives_json(document) for document in state.documents()):
+            self._table.put(self._environment, json.encode(state))
 
 
 def observations_by_unit(observations: Mapping[str, Observation]) -> dict[str, dict[ObservationType, Observation]]:
@@ -425,6 +431,13 @@ def _decode(data: bytes) -> CachedState:
     with suppress(DecodeError):
         return json.decode(data, type=CachedState)
     return CachedState()
+
+
+def _survives_json(document: object) -> bool:
+    try:
+        return json.decode(json.encode(document), type=type(document)) == document
+    except DecodeError:
+        return False
 
 
 def _key(file: StateFile, side: FileRole) -> str:
