@@ -357,7 +357,7 @@ class TeardownRun(Run):
         if self._request.everything:
             # The state lacks a Retain that was committed after the last reconcile.
             check_decommission(workspace, environment, ledger, lifecycle.kinds, self._recorded.source_commit)
-            # A script that is spared for its twin gets no request. It counts as removed from the source instead.
+            # A script with a surviving twin gets no request. It counts as removed from the source instead.
             lifecycle.disown(ledger.look_alikes)
         return lifecycle
 

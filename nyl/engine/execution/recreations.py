@@ -1,7 +1,7 @@
 """Warn about consumers that stay current although their producer was torn down and created again.
 
-The execution key alone decides whether a consumer runs, so a migration is skipped if its new, empty database has the
-same host. See "Execution keys and receipts" in the Runs reference.
+A consumer without `rerun: true` stays current while its producer's outputs are the same. For example, a migration is
+skipped if its new, empty database has the same host. See "Execution keys and receipts" in the Runs reference.
 """
 
 from collections import defaultdict
@@ -58,7 +58,7 @@ def _ran_against_former(consumer: CheckedUnit, producer: str, ledger: Ledger) ->
         return False
     rerun_after = (each.seen_from(environment) for each in rerun_dependencies(consumer.rendered.spec))
     if address in rerun_after:
-        # With `rerun: true`, the producer's new receipt changes the consumer's execution key.
+        # With `rerun: true`, `decide_rerun` runs the consumer again.
         return False
     # A consumer that has only now been made to depend on a new unit has lost nothing.
     used = (UnitAddress(each.unit, each.environment).seen_from(environment) for each in declared_producers(recorded))

@@ -79,7 +79,7 @@ class ForeignDependents(Struct, dict=True):
     environment: str
     environments: Mapping[str, Environment]
     is_preview: bool = False
-    """Whether nothing will be torn down, so that an earlier fetch is recent enough."""
+    """Whether this is a dry run, for which an earlier fetch is recent enough. For a preview, see `is_disposable`."""
 
     def __call__(self, unit: str) -> tuple[Dependent, ...]:
         """Return the unit's dependents in other environments.
@@ -195,14 +195,15 @@ class ForeignDependents(Struct, dict=True):
         is_alone = len(declared) < 2 and not has_templates
         if self.is_disposable or is_alone:
             return _ProjectStates()
-        if not self.is_preview:
+        is_dry_run = self.is_preview
+        if not is_dry_run:
             # Another environment may have deployed a consumer since the last fetch.
             self.states.invalidate()
         self.states.batch_all()
 
         previews: Sequence[StateSnapshot] = ()
         # Previews outlive their template, so they are also read whenever that takes no further fetch.
-        fetches_previews = not self.is_preview and any(each.state.repository is None for each in declared)
+        fetches_previews = not is_dry_run and any(each.state.repository is None for each in declared)
         if has_templates or fetches_previews:
             previews = self.states.readable_previews()
 
@@ -305,16 +306,16 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
     return tuple(order)
 
 
-def spared_units(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
-    """Return the direct and indirect producers in `protects`, each with the retained units that it is spared for."""
-    spared: dict[str, tuple[str, ...]] = {}
+def needed_producers(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
+    """Return the direct and indirect producers in `protects`, each with the retained units that need it."""
+    needed_by: dict[str, tuple[str, ...]] = {}
     for unit, producers in sorted(protects.items()):
         used = set(producers)
         for producer in producers:
             used |= _reachable(producer, needs)
         for name in used:
-            spared[name] = (*spared.get(name, ()), unit)
-    return spared
+            needed_by[name] = (*needed_by.get(name, ()), unit)
+    return needed_by
 
 
 def are_local(users: Iterable[Dependent]) -> bool:

@@ -4,15 +4,19 @@ For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` 
 --allow-teardown, `Teardowns.ready` offers `app` to the scheduler, and `Teardowns.advance` offers `db` once `app` is
 gone.
 
-A teardown must pass four checks before it starts. Its `TeardownStatus` says why it waits, and `teardown_warnings.py`
-tells the user what to do about it.
+By then, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
+newer commit restores them. A run with --unit tears nothing down.
+
+A teardown must pass four more checks before it starts. Its `TeardownStatus` says why it waits, and
+`teardown_warnings.py` tells the user what to do about it.
 
 1. `rules.teardown.decide_teardown` checks the unit and the other leaving units:
 
        HELD               The unit is held.
-       FAILED, UNCERTAIN  Its last teardown or execution needs `nyl recover`.
+       FAILED, UNCERTAIN  Its last teardown failed, or its last teardown or execution is uncertain, and it is not safe
+                          to repeat. It needs `nyl recover`.
        UNREQUESTED        It may delete another unit's resources, so it needs `nyl teardown --unit`.
-       HAS_DEPENDENTS     `nyl teardown --all` spares it for a consumer that keeps its resources.
+       HAS_DEPENDENTS     `nyl teardown --all` leaves it for a consumer that keeps its resources.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
@@ -52,7 +56,7 @@ from nyl.engine.removal.dependents import (
     LeavingGraph,
     Needs,
     current_needs,
-    spared_units,
+    needed_producers,
     teardown_order,
     with_readers,
 )
@@ -262,7 +266,7 @@ class Teardowns:
         self._graph = LeavingGraph({}, set())
         self._protects: Mapping[str, tuple[str, ...]] = {}
         """Unit that keeps its resources in `nyl teardown --all` -> the producers that it still needs."""
-        self._spared_for: Mapping[str, tuple[str, ...]] = {}
+        self._needed_by: Mapping[str, tuple[str, ...]] = {}
         """Direct or indirect producer in `_protects` -> the units that need it."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
         """Unit -> its driver and recorded files, or why they are unavailable."""
@@ -389,7 +393,7 @@ class Teardowns:
         order = teardown_order(needs)
         self._graph = LeavingGraph(needs, leaving)
         self._protects = self._protected_producers(needs, order, leaving)
-        self._spared_for = self._spared_producers(needs)
+        self._needed_by = self._needed_producers(needs)
         waits: _Waits = {}
         for name in order:
             if name not in leaving:
@@ -400,7 +404,7 @@ class Teardowns:
         return self.record.decisions
 
     def preview(self) -> None:
-        """Decide on every leaving unit and check its dependents, without starting a teardown."""
+        """Make a dry run: decide on every leaving unit and check its dependents, without starting a teardown."""
         for name, decision in list(self.decide().items()):
             if decision.status in READY_OR_UNAPPROVED:
                 self._check_dependents(name)
@@ -455,6 +459,7 @@ class Teardowns:
     def _facts(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownFacts:
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
+        is_preview = self.work.kinds.retries  # only a preview retries every teardown
         return TeardownFacts(
             document,
             observed,
@@ -467,9 +472,9 @@ class Teardowns:
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A preview has no operator to request the teardown of a script that never succeeded.
-            unproven=not self.work.kinds.retries and is_unproven(document, observed),
+            unproven=not is_preview and is_unproven(document, observed),
             protects=self._protects.get(name, ()),
-            spared_for=self._spared_for.get(name, ()),
+            needed_by=self._needed_by.get(name, ()),
         )
 
     def _with_driver_facts(self, facts: TeardownFacts) -> TeardownFacts:
@@ -529,10 +534,10 @@ class Teardowns:
             foreign = {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in keeping}
         return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
 
-    def _spared_producers(self, needs: Needs) -> dict[str, tuple[str, ...]]:
+    def _needed_producers(self, needs: Needs) -> dict[str, tuple[str, ...]]:
         if self.work.permissions.allow_dependents:
             return {}
-        return spared_units(needs, self._protects)
+        return needed_producers(needs, self._protects)
 
     def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
         previous = self.record.decisions.get(name)
@@ -707,7 +712,8 @@ def lifecycle_work(
 ) -> LifecycleWork:
     """Create the deletions of one run. Without an executor, they are a dry run."""
     workspace = states.workspace
-    others = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_preview=executor is None)
+    is_dry_run = executor is None
+    others = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_dry_run)
     kinds = RecordedKinds(workspace.recorded_driver, retries=others.is_disposable)
     work = LifecycleWork(facts, permissions, owned, kinds, foreign=others, deletes=deletes, others=others)
     if executor is None:

@@ -21,7 +21,7 @@ from nyl.engine.prepare.recorded_units import as_checked
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.dependents import ledger_needs, spared_units
+from nyl.engine.removal.dependents import ledger_needs, needed_producers
 from nyl.engine.rules.attempts import for_teardown, may_exist
 from nyl.engine.rules.declarations import RecordedKinds, follows_source, policy_of
 from nyl.engine.rules.execution_key import keyed_spec
@@ -77,7 +77,7 @@ class TwinSearch:
         if twin.environment is not None or self._ledger.is_held(name):
             return True
         if name in self._recorded:
-            return self._is_kept(self._recorded[name]) or name in self._spared
+            return self._is_kept(self._recorded[name]) or name in self._needed
         return twin.unit.deletion_policy is DeletionPolicy.RETAIN
 
     def _known(self, document: DesiredUnit) -> Iterator[LookAlike]:
@@ -119,11 +119,11 @@ class TwinSearch:
         return found
 
     @cached_property
-    def _spared(self) -> Set[str]:
+    def _needed(self) -> Set[str]:
         """The direct and indirect producers of the held and retained units, whose teardowns those prevent."""
         needs = ledger_needs(self._ledger)
         keeping = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
-        return spared_units(needs, keeping).keys()
+        return needed_producers(needs, keeping).keys()
 
     def _protects_producers(self, document: DesiredUnit) -> bool:
         if self._ledger.is_held(document.unit.name):
@@ -134,18 +134,18 @@ class TwinSearch:
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _if_remaining(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a recorded unit that is declared, held or retained, or that is spared while `leaving` is not."""
+        """Yield a recorded unit that is declared, held or retained, or that is needed while `leaving` is not."""
         name = document.unit.name
         driver = self._workspace.recorded_driver(document.unit)
         # If a retained unit uses only one of two copies, tearing down the other would delete the resource it needs.
-        is_spared = name in self._spared and leaving.unit.name not in self._spared
+        is_needed = name in self._needed and leaving.unit.name not in self._needed
         declared = self._scripts_of(self._environment).get(name)
         if declared is not None:
             yield LookAlike(declared, shares_resources=True)
             return
         if driver is None or not document.unit.uid:
             return
-        is_protected = is_spared or self._ledger.is_held(name)
+        is_protected = is_needed or self._ledger.is_held(name)
         if is_protected or self._is_kept(document):
             checked = as_checked(document, driver, self._workspace)
             yield LookAlike(checked.rendered, shares_resources=True)
@@ -355,7 +355,7 @@ def record_twins(
 def surviving_twins(
     workspace: Workspace, ledger: Ledger, kinds: RecordedKinds, commits: Iterable[str]
 ) -> dict[str, LookAlike]:
-    """Return the twins that `nyl teardown --all` does not tear down, by the script that it must therefore spare."""
+    """Return the twins that `nyl teardown --all` does not tear down, by the script that it must therefore leave."""
     found = {}
     for commit in commits:
         search = TwinSearch(workspace, ledger, kinds, commit)

@@ -1,7 +1,8 @@
 """Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base.
 
 Suppose that `main` added a unit after a hotfix branched off. The hotfix lacks that unit, but did not remove it, so it
-must not tear it down. Likewise, it has an older migration, but did not change it, so it must not run it.
+must not tear it down. Likewise, it must not run its older version of a migration with `forwardOnly: true`, unless it
+changed that migration. Any other unit runs in the version that the source commit has.
 """
 
 from contextlib import suppress
@@ -51,6 +52,7 @@ class Forks:
         if fork.relation is Relation.UNKNOWN:
             return None
         is_changed = partial(self._has_own_version, unit, recorded, fork.base)
+        # The rule for forward-only units counts every ancestor as older, even if the unit is unchanged.
         return keeps_unit(fork.relation, is_changed, is_forward_only=True)
 
     def is_diverged(self, recorded: str) -> bool:

@@ -8,7 +8,7 @@ readable passes through four steps:
 
 1. `_evaluate` computes its execution key.
 2. `_compare_with_state` makes it ready if that key differs from its receipt's, if its last execution may be retried,
-   or if a dependency with `rerun: true` has run since.
+   or if a dependency with `rerun: true` has run since. An execution that may not be retried stops it, whatever the key.
 3. `_resolve_forward_only` skips it if it is forward-only and the source commit has an older version.
 4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
    the unit wait if the execution needs an approval.

@@ -1,7 +1,8 @@
 """Decide whether a unit runs.
 
 If you edit one of a unit's files, its execution key no longer matches its receipt, and `decide` makes it ready. It
-does the same after a retryable failure, or an interrupted execution that is safe to repeat.
+does the same after a retryable failure, or an interrupted execution that is safe to repeat. After any other failure or
+interruption, the unit waits for `nyl recover`, even if a later commit changes its key.
 
 A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`, and
 `permit` runs it for --reapply, for drift or after `nyl exec`. `permit` also decides whether it needs an approval.

@@ -143,8 +143,8 @@ class TeardownFacts(Struct, frozen=True):
     unproven: bool = False
     """Whether it is a script without a recorded spec that succeeded."""
     protects: tuple[str, ...] = ()
-    """The producers that `nyl teardown --all` spares because this unit keeps its resources."""
-    spared_for: tuple[str, ...] = ()
+    """The producers that `nyl teardown --all` leaves because this unit keeps its resources."""
+    needed_by: tuple[str, ...] = ()
     """The units that protect it in that way, directly or not."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
@@ -208,7 +208,7 @@ def decide_teardown(
             return _unapproved(facts.review.stop)
         status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
         return _behind(facts) or TeardownDecision(status)
-    if stuck := _decide_condition(facts) or _unrequested(facts) or _spared(facts):
+    if stuck := _decide_condition(facts) or _unrequested(facts) or _needed(facts):
         return stuck
     document = facts.document
     subject = _subject(facts)
@@ -314,10 +314,11 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
     """Return the units whose teardown cannot start or was `denied` by a policy, and the units that wait for them.
 
     Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked. A
-    unit that was spared for its twin has no request, and stays marked as leaving so that it can be forgotten.
+    unit that waits because of its twin has no request, and stays marked as leaving so that it can be forgotten.
     """
-    spared = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
-    blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}.union(denied, spared)
+    unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
+    blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}
+    blocked.update(denied, unrequested)
     while True:
         waiting = {
             name
@@ -325,7 +326,7 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
             if decision.status in _QUEUES and blocked.intersection(decision.others)
         }
         if waiting <= blocked:
-            return frozenset(blocked - spared)
+            return frozenset(blocked - unrequested)
         blocked |= waiting
 
 
@@ -362,10 +363,10 @@ def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
     return None
 
 
-def _spared(facts: TeardownFacts) -> TeardownDecision | None:
-    if not facts.spared_for or is_in_progress(facts.document):
+def _needed(facts: TeardownFacts) -> TeardownDecision | None:
+    if not facts.needed_by or is_in_progress(facts.document):
         return None
-    return _used_by([Dependent(name) for name in facts.spared_for])
+    return _used_by([Dependent(name) for name in facts.needed_by])
 
 
 def _used_by(users: Sequence[Dependent]) -> TeardownDecision:

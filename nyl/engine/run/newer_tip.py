@@ -9,9 +9,9 @@ it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before a
 
 Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides.
 
-A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, a unit that the
-tip changes again may not delete or replace resources, and if the tip is invalid, no unit may. `reviews.py` applies
-these limits.
+A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, if the tip
+changes a unit or a producer that it reads, the unit's plan may not delete or replace resources. If the tip is invalid,
+no plan may, and no teardown starts. `reviews.py` applies these limits. They do not affect an execution without a plan.
 """
 
 from collections.abc import Callable, Mapping

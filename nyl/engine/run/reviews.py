@@ -41,7 +41,7 @@ class Reviews(Struct, frozen=True):
         review = ReviewDecision()
         if self.plan:
             review = self.own.review(self.plan, unit, key, references)
-        # The other limits concern the changes in a driver's plan, so they cannot apply to a script.
+        # The other limits concern the changes in a driver's plan, so they cannot apply to a unit without one.
         if Capability.PLAN not in unit.driver.capabilities(unit.rendered.spec):
             return review
         if self.shown is not None:

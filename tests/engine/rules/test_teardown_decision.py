@@ -77,7 +77,7 @@ UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
         "a consumer's teardown waits": (facts(consumers=WEB, waiting=WEB), "waiting", "waiting"),
         "retained, and a consumer is leaving": (facts(effect=RETAIN, consumers=WEB), "behind", "behind"),
         "released, and a consumer is leaving": (facts(effect=RELEASE, consumers=WEB), "behind", "behind"),
-        "a retained unit uses it": (facts(consumers=WEB, spared_for=("backup",)), "has-dependents", "has-dependents"),
+        "a retained unit uses it": (facts(consumers=WEB, needed_by=("backup",)), "has-dependents", "has-dependents"),
         "released, but it protects a producer": (
             facts(effect=RELEASE, protects=("db",)),
             "has-producers",
@@ -281,4 +281,4 @@ def test_a_ready_teardown_has_no_stop():
 
 
 def test_a_started_teardown_is_not_spared_for_a_retained_consumer():
-    assert decide_teardown(facts(STARTED, spared_for=WEB), allow_teardown=False).status is TeardownStatus.READY
+    assert decide_teardown(facts(STARTED, needed_by=WEB), allow_teardown=False).status is TeardownStatus.READY
