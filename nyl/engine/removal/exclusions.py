@@ -42,10 +42,14 @@ def _directory_at(
     project = workspace.partial_project_at(commit)
     rendering = project.render_adding(project.environments.get(environment.name, environment), Problems())
     declared = rendering.units.get(name)
-    spec = declared.spec if declared and is_terragrunt(declared) else document.resolved_spec
-    source = source_field(SOURCE, spec["source"])
-    if source.revision is not None and spec is document.resolved_spec:
-        return None  # no current declaration names a revision, so the deployed one decides
+    if declared and is_terragrunt(declared):
+        source = source_field(SOURCE, declared.spec["source"])
+    else:
+        source = source_field(SOURCE, document.resolved_spec["source"])
+        # No current declaration names a revision, so the deployed one decides.
+        if source.revision is not None:
+            return None
+
     url = repository_url(source, project.repositories, None)
     sources = UnitSources(workspace, environment, Source(commit), project.repositories)
     content = sources.content(url, source)
@@ -53,11 +57,15 @@ def _directory_at(
     reader = InputReader(workspace.cache, {workspace.repository: workspace.objects, content.repository: objects})
     tree = reader.tree(content)
     path = content.rooted(source.path)
-    if submodule := submodule_of(tree, tree.resolve(path).path or path):
+    submodule = submodule_of(tree, tree.resolve(path).path or path)
+    if submodule:
         tree = with_submodules(workspace, content, tree, {submodule})
+
     directory = tree.resolve(path).path
     if directory is None or not any(tree.is_file(posixpath.join(directory, file)) for file in UNIT_FILES):
-        if listed := listed_exclusion(tree, path):
+        # The commit has deleted the unit's files, but may still list its directory as excluded.
+        listed = listed_exclusion(tree, path)
+        if listed:
             raise _excluded_error(environment, name, listed)
         return None
 
@@ -69,6 +77,7 @@ def _directory_at(
         return CurrentDirectory(source.path, None)
     if exclusion.is_certain:
         raise _excluded_error(environment, name, exclusion)
+    # Only Terragrunt can evaluate this exclusion, so the teardown gets a checkout of the directory.
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
     contents = UnitContents(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
     return CurrentDirectory(source.path, plan_checkouts(contents, reader.read([contents])[name]))

@@ -10,7 +10,7 @@ from nyl.core.exits import Exit
 from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses, Phrase, Sentence, clauses_of
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import RunOutcome
+from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.execution.unit_reports import condition_stop, finished_report, imported_report, with_stopped_plan
 from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
@@ -31,16 +31,25 @@ from nyl.engine.rules.teardown import (
     teardown_trigger,
 )
 from nyl.project.templating.units import approval_policy
+from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
 
-_STUCK = {
-    TeardownStatus.FAILED: (Result.FAILED, UnitState.FAILED),
-    TeardownStatus.UNCERTAIN: (Result.UNCERTAIN, UnitState.UNCERTAIN),
-    TeardownStatus.HELD: (Result.HELD, UnitState.HELD),
-    TeardownStatus.RETAIN: (Result.RETAINED, UnitState.RETAINED),
-    TeardownStatus.HAS_PRODUCERS: (Result.RETAINED, UnitState.RETAINED),
-    TeardownStatus.RELEASE: (Result.RELEASED, UnitState.PENDING_TEARDOWN),
+_RESULTS = {
+    TeardownStatus.FAILED: Result.FAILED,
+    TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
+    TeardownStatus.HELD: Result.HELD,
+    TeardownStatus.RETAIN: Result.RETAINED,
+    TeardownStatus.HAS_PRODUCERS: Result.RETAINED,
+    TeardownStatus.RELEASE: Result.RELEASED,
+}
+_STATES = {
+    TeardownStatus.FAILED: UnitState.FAILED,
+    TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
+    TeardownStatus.HELD: UnitState.HELD,
+    TeardownStatus.RETAIN: UnitState.RETAINED,
+    TeardownStatus.HAS_PRODUCERS: UnitState.RETAINED,
+    TeardownStatus.RELEASE: UnitState.PENDING_TEARDOWN,
 }
 HELD_DETAIL = "its deletion waits until the hold is lifted"
 _NEVER_RAN = "it never ran, so only its state files are deleted"
@@ -82,11 +91,12 @@ class Deletions(Struct, frozen=True, dict=True):
     def spared(self) -> dict[str, object]:
         """The units that this run spares, and their remaining resources."""
         stored = self.ledger.snapshot.desired
-        return {
-            name: remaining_resources(document, self.observed_of(name))
-            for name, document in self.ledger.desired.items()
-            if spared_since(document) and not (name in stored and is_tombstone(stored[name]))
-        }
+        spared: dict[str, object] = {}
+        for name, document in self.ledger.desired.items():
+            was_tombstone = name in stored and is_tombstone(stored[name])
+            if spared_since(document) and not was_tombstone:
+                spared[name] = remaining_resources(document, self.observed_of(name))
+        return spared
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect of leaving on a unit that may have been spared."""
@@ -114,18 +124,19 @@ class Deletions(Struct, frozen=True, dict=True):
     @cached_property
     def failed_before_start(self) -> dict[str, Failed]:
         """This run's teardowns that failed before their destructive step, and are therefore still pending."""
-        return {
-            name: ended.outcome
-            for name, ended in self.outcome.ended.items()
-            if isinstance(ended.outcome, Failed)
-            and name in self.record.documents
-            and not is_in_progress(self._document(name))
-        }
+        failures = {}
+        for name, ended in self.outcome.ended.items():
+            is_pending = name in self.record.documents and not is_in_progress(self._document(name))
+            if is_pending and isinstance(ended.outcome, Failed):
+                failures[name] = ended.outcome
+        return failures
 
     def overrides_declaration(self, name: str) -> bool:
         """Return whether a started or requested teardown will continue although the unit is declared."""
         document = self.ledger.desired_of(name)
-        if document is None or document.lifecycle is not LifecycleState.DELETING or not is_permitted(document):
+        if document is None or document.lifecycle is not LifecycleState.DELETING:
+            return False
+        if not is_permitted(document):
             return False
         return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
 
@@ -187,33 +198,34 @@ class Deletions(Struct, frozen=True, dict=True):
         decision = self._decision(name)
         document = self._document(name)
         if ended is not None:
-            recovers = decision.status is not TeardownStatus.UNCERTAIN
-            report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
-            if isinstance(ended.outcome, Removed):
-                report = replace(report, detail=ended.error or ended.outcome.incomplete)
-            if report.stop is not None and name in self.failed_before_start:
-                report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=Grant()))
-            return report
+            return self._finished(ended, decision)
         if name in self.record.unused:
             return UnitReport(name, document.unit.kind, Result.REMOVED, detail=_NEVER_RAN)
-        verdict = _STUCK[decision.status][0] if decision.status in _STUCK else _pending(document)
-        ready = decision.status is TeardownStatus.READY
-        detail = unstarted if ready else self.detail_of(name)
-        condition = self._condition(name) if verdict is Result.FAILED else (None, None)
-        report = replace(
-            self.recorded_report(name, verdict, detail),
-            category=condition[0],
-            retryable=condition[1],
-            exit=self._exit(name, decision),
-        )
-        if ready and unstarted:
+        verdict = _RESULTS.get(decision.status, _pending(document))
+        is_ready = decision.status is TeardownStatus.READY
+        detail = unstarted if is_ready else self.detail_of(name)
+        report = self.recorded_report(name, verdict, detail)
+        observed = self.observed_of(name)
+        condition = observed.condition if observed else None
+        if verdict is Result.FAILED and condition is not None:
+            report = replace(report, category=condition.category, retryable=condition.retryable)
+        # The exit code of a pending approval would hide that an earlier attempt has unknown effects.
+        if decision.status is TeardownStatus.UNAPPROVED and is_uncertain(observed):
+            report = replace(report, exit=Exit.UNCERTAIN)
+        if is_ready and unstarted:
             report = replace(report, stop=Stop(Cause.RUN_STOPPED, unstarted, Grant()))
         return with_stopped_plan(report, self.ledger)
 
-    def _exit(self, name: str, decision: TeardownDecision) -> Exit | None:
-        """Give an uncertain teardown precedence over a missing approval."""
-        waits = decision.status is TeardownStatus.UNAPPROVED
-        return Exit.UNCERTAIN if waits and is_uncertain(self.observed_of(name)) else None
+    def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
+        """Report a teardown that this run started."""
+        recovers = decision.status is not TeardownStatus.UNCERTAIN
+        report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
+        if isinstance(ended.outcome, Removed):
+            report = replace(report, detail=ended.error or ended.outcome.incomplete)
+        # It destroyed nothing, so the next run may try again without `nyl recover`.
+        if report.stop is not None and ended.unit in self.failed_before_start:
+            report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=Grant()))
+        return report
 
     def _imported(self, name: str) -> UnitReport:
         observed = self.observed_of(name)
@@ -230,19 +242,18 @@ class Deletions(Struct, frozen=True, dict=True):
         document = self._document(name)
         if name in self.settlement.moves and name not in running:
             return self._newly_leaving(name, leaving)
-        started = is_in_progress(document)
-        verdict = UnitState.TEARING_DOWN if started else UnitState.PENDING_TEARDOWN
         observed = self.observed_of(name)
-        uncertain = is_uncertain(observed) and decision.status is not TeardownStatus.HELD
-        if decision.status in _STUCK:
-            verdict = _STUCK[decision.status][1]
-        if uncertain:
+        condition = observed.condition.reason if observed and observed.condition else ""
+        waiting = observed.teardown.reason if observed and observed.teardown else ""
+        if is_uncertain(observed) and decision.status is not TeardownStatus.HELD:
             verdict = UnitState.UNCERTAIN
+            detail = condition
+        else:
+            pending = UnitState.TEARING_DOWN if is_in_progress(document) else UnitState.PENDING_TEARDOWN
+            verdict = _STATES.get(decision.status, pending)
+            detail = self.detail_of(name) or condition or waiting
         if name in running:
             verdict = UnitState.RUNNING
-        waiting = observed.teardown.reason if observed and observed.teardown else ""
-        condition = observed.condition.reason if observed and observed.condition else ""
-        detail = condition if uncertain else self.detail_of(name) or condition or waiting
         report = self.recorded_report(name, verdict, detail)
         return replace(report, receipt=_receipt(observed), run=running.get(name) or report.run)
 
@@ -264,12 +275,14 @@ class Deletions(Struct, frozen=True, dict=True):
         """Report a unit with its recorded kind and its most recent run."""
         document = self.record.documents.get(name)
         kind = document.unit.kind if document else self.kind_of(name)
-        tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN
-        command = _teardown_command(document) if document and tears_down and name not in self.record.unused else ""
-        run = self.run_of(name)
-        stop = self._stop(name, verdict)
-        report = UnitReport(name, kind, verdict, detail=detail, run=run, teardown_command=command, stop=stop)
-        return replace(report, teardown_commit=document.source_commit) if document and command else report
+        report = UnitReport(name, kind, verdict, detail=detail, run=self.run_of(name), stop=self._stop(name, verdict))
+        tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN and name not in self.record.unused
+        if document is None or not tears_down:
+            return report
+        command = _teardown_command(document)
+        if not command:
+            return report
+        return replace(report, teardown_command=command, teardown_commit=document.source_commit)
 
     def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
         decision = self.record.decisions.get(name)
@@ -281,11 +294,15 @@ class Deletions(Struct, frozen=True, dict=True):
             return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
         if decision.status is TeardownStatus.HELD:
             return hold
-        if decision.stop is not None or observed is None or isinstance(verdict, Action):
+        if decision.stop is not None or isinstance(verdict, Action):
             return decision.stop
+        if observed is None:
+            return None
         if observed.condition is not None and verdict is UnitState.UNCERTAIN:
             return condition_stop(observed.condition, recovers=True)
-        return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason) if observed.teardown else None
+        if observed.teardown is not None:
+            return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason)
+        return None
 
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
@@ -317,11 +334,6 @@ class Deletions(Struct, frozen=True, dict=True):
         """Return a unit's observed document, or its last one if the run removed it."""
         return self.ledger.observed_of(name) or self.record.observed.get(name) or self.before.get(name)
 
-    def _condition(self, name: str) -> tuple[str | None, bool | None]:
-        observed = self.observed_of(name)
-        condition = observed.condition if observed else None
-        return (condition.category, condition.retryable) if condition else (None, None)
-
     def run_of(self, name: str) -> str | None:
         """Return the ID of the unit's most recent run."""
         observed = self.observed_of(name)
@@ -350,20 +362,28 @@ def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
         detail = "it has no incarnation, so only its state file is deleted"
         reports[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
     for name, document in deletions.kept():
-        held = document.lifecycle is LifecycleState.HELD
-        action, reason = (Action.HELD, "") if held else (Action.NONE, "retained")
         if name in deletions.spared:
             action = Action.RETAIN
             reason = "the source commit lacks it"
+        elif document.lifecycle is LifecycleState.HELD:
+            action = Action.HELD
+            reason = ""
+        else:
+            action = Action.NONE
+            reason = "retained"
         reports[name] = replace(deletions.recorded_report(name, action), reason=reason)
     return reports
 
 
 def _teardown_command(document: DesiredUnit) -> str:
     """Return a Command's recorded teardown step as the user wrote it, or ''."""
-    step = document.resolved_spec.get("teardown", "") if document.unit.kind == "Command" else ""
-    step = step.get("command", "") if isinstance(step, Mapping) else step
-    return combined_masker().mask(step.strip() if isinstance(step, str) else shlex.join(map(str, step)))
+    if document.unit.kind != SCRIPT_KIND:
+        return ""
+    step = document.resolved_spec.get("teardown", "")
+    if isinstance(step, Mapping):
+        step = step.get("command", "")
+    text = step.strip() if isinstance(step, str) else shlex.join(map(str, step))
+    return combined_masker().mask(text)
 
 
 def _receipt(observed: ObservedUnit | None) -> str:
@@ -390,34 +410,40 @@ def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitR
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
     # A plan looks past --allow-teardown, but its cause is that of a reconcile without the option.
     grant = decision.grant
-    if grant is not None and grant.teardown and report.cause is not Cause.TEARDOWN_WAIT:
+    needs_permission = grant is not None and grant.teardown
+    if needs_permission and report.cause is not Cause.TEARDOWN_WAIT:
         return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
     return report
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
     """Describe the options that a teardown needs in order to start."""
-    used = decision.status is TeardownStatus.HAS_DEPENDENTS
-    if not used and decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY):
+    if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
         return ""
     if decision.cause is Cause.NEWER_COMMIT:
         return ""
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
     resumes = is_in_progress(document) and repair_of(observed) is None
-    overrides = used and are_local(decision.dependents)
+    is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
+    overrides = is_used and are_local(decision.dependents)
     allow = [] if is_permitted(document) else ["--allow-teardown"]
     approve = [approve_option(document.unit.name, policy)] if policy and not resumes else []
     overriding = ["--allow-dependents"] if overrides else []
     if document.readiness and not is_in_progress(document):
         overriding.append("--allow-incomplete")
+    options = " and ".join([*allow, *overriding, *approve])
+    if not options:
+        return ""
+    # In a workflow, one approval replaces both --allow-teardown and --approve.
+    approval = ["an approval"] if allow or approve else []
+    in_workflow = " and ".join([*approval, *overriding])
+
     why = f", because it is {decision.reason}" if overrides else ""
     if document.readiness:
         why += f", because {'; '.join(document.readiness)}"
-    if used and not overrides:
+    if is_used and not overrides:
         why += f"; starts once it is no longer {decision.reason}"
-    options = " and ".join([*allow, *overriding, *approve])
-    in_workflow = " and ".join(["an approval", *overriding] if allow or approve else overriding)
-    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), why) if options else ""
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), why)
 
 
 def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:

@@ -65,11 +65,16 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
     owned = owned_kinds(ledger.recorded)
     for name in sorted(named):
         document = ledger.desired_of(name)
-        if document is None or document.unit.uid is None or is_in_progress(document):
+        if document is None or document.unit.uid is None:
             continue
+        if is_in_progress(document):
+            continue
+        facts = []
         # The consumers of a unit that is not declared stop its teardown, and are reported with that stop.
-        users = sorted((consumers[name] & owned.keys()) - named) if may_be_recreated(document, owned) else []
-        facts = [f"is still used by {', '.join(users)}"] if users else []
+        if may_be_recreated(document, owned):
+            users = sorted((consumers[name] & owned.keys()) - named)
+            if users:
+                facts.append(f"is still used by {', '.join(users)}")
         if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
             facts.append("has `deletionPolicy: Retain`")
         if facts:
@@ -82,7 +87,8 @@ def _recreation_step(document: DesiredUnit, *, is_declared: bool) -> str:
     environment = document.unit.environment
     steps: list[object] = [] if is_declared else ["declare it and "]
     steps.append("run ")
-    if document.hold is not None or (document.deletion is not None and document.deletion.hold):
+    holds_afterwards = document.deletion is not None and document.deletion.hold
+    if document.hold is not None or holds_afterwards:
         steps += [command("resume", environment, unit=document.unit.name), " and "]
     return Sentence("to create it again afterwards, without its data, ", *steps, command("reconcile", environment))
 
@@ -99,18 +105,25 @@ def with_rename_fixes(
     found = list(diagnostics)
     fixes = list[str]()
     for entry in leaving:
-        for moved in rename_warnings(ledger, [entry]):
-            if _is_superseded(ledger, found, entry.unit):
-                found = [each for each in found if each != moved]
-                continue
-            fixes.append(moved.fix)
-            # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
-            if ledger.provenance_of(str(moved.unit)) is None:
-                following = _consequences(ledger, found, entry.unit, str(moved.unit))
-                found = [replace(each, fix=moved.fix) if each in following else each for each in found]
+        if entry.unit not in ledger.look_alikes:
+            continue
+        moved = moved_warning(ledger, entry.unit)
+        if _is_superseded(ledger, found, entry.unit):
+            found = [each for each in found if each != moved]
+            continue
+        fixes.append(moved.fix)
+        new = str(moved.unit)
+        # Once the new unit has run, the pending teardown's own fix agrees, and also covers unrelated units.
+        if ledger.provenance_of(new) is None:
+            found = _with_fix(found, _consequences(ledger, found, entry.unit, new), moved.fix)
     if fixes and len(fixes) == len(leaving):
-        found = [replace(each, fix=Clauses(*fixes)) if each.code is Code.PLAN_UNITS_LEAVING else each for each in found]
+        summaries = [each for each in found if each.code is Code.PLAN_UNITS_LEAVING]
+        found = _with_fix(found, summaries, Clauses(*fixes))
     return tuple(found)
+
+
+def _with_fix(diagnostics: Iterable[Diagnostic], chosen: Sequence[Diagnostic], fix: str) -> list[Diagnostic]:
+    return [replace(each, fix=fix) if each in chosen else each for each in diagnostics]
 
 
 def _is_superseded(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str) -> bool:
@@ -149,7 +162,8 @@ def preview_warnings(environment: str, deletions: Deletions) -> Iterator[Diagnos
 def _left_behind(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:
     for name, document in deletions.record.documents.items():
         kind = deletions.settlement.owned.get(name)
-        if kind is not None and _changed_kind(document) and name in deletions.ledger.dropped:
+        is_replaced = _changed_kind(document) and name in deletions.ledger.dropped
+        if kind is not None and is_replaced:
             yield _kind_changed(environment, document, kind)
     for name in deletions.released:
         kept = deletions.ledger.desired_of(name)
@@ -201,27 +215,33 @@ def _incomplete(environment: str, unit: str, leftovers: str) -> Diagnostic:
 
 def _waiting_units(environment: str, deletions: Deletions, request: CommandLine | None) -> Iterator[Diagnostic]:
     record = deletions.record
-    ended = deletions.outcome.ended
     for name, decision in record.decisions.items():
         document = record.documents[name]
         if name in record.errors:
             yield from record.errors[name].about(environment=environment, unit=name).diagnostics
         if _changed_kind(document) and name not in deletions.ledger.dropped:
             yield _kind_change(environment, name, document, decision)
-        if decision.stop is not None and decision.status in _WAITS and name not in ended:
+        is_waiting = decision.status in _WAITS and name not in deletions.outcome.ended
+        if is_waiting and decision.stop is not None:
             yield _waits(deletions, document, decision.stop, request)
-        failure = deletions.failed_before_start.get(name)
-        if failure and ended[name].is_denied:
-            yield _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
-        elif failure and request and ended[name].is_misunderstood:
-            yield _not_requested(environment, name, failure, request)
-        elif failure:
-            yield _not_started(environment, document, failure, decision, request)
+        if name in deletions.failed_before_start:
+            yield _failed_before_start(environment, name, deletions, request)
         if document.unit.kind == SCRIPT_KIND and record.effects[name] is LeavingEffect.TEARDOWN:
             is_preview = deletions.ledger.snapshot.record.preview is not None
             yield from _script_warnings(document, deletions.observed_of(name), is_preview=is_preview)
         if deletions.overrides_declaration(name):
             yield _still_declared(environment, document)
+
+
+def _failed_before_start(environment: str, name: str, deletions: Deletions, request: CommandLine | None) -> Diagnostic:
+    failure = deletions.failed_before_start[name]
+    ended = deletions.outcome.ended[name]
+    if ended.is_denied:
+        return _denied(environment, name, deletions.ledger.desired_of(name), failure.message)
+    if request and ended.is_misunderstood:
+        return _not_requested(environment, name, failure, request)
+    record = deletions.record
+    return _not_started(environment, record.documents[name], failure, record.decisions[name], request)
 
 
 def _kind_change(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
@@ -332,7 +352,8 @@ def _script_warnings(document: DesiredUnit, observed: ObservedUnit | None, *, is
     unit = document.unit.name
     # A preview is always torn down, so its claims have already settled which resources are its own.
     is_settled = is_preview and "claims" in document.spec
-    if is_unproven(document, observed) and is_permitted(document) and not is_settled:
+    runs_unproven_spec = is_unproven(document, observed) and is_permitted(document)
+    if runs_unproven_spec and not is_settled:
         yield Diagnostic(
             Code.TEARDOWN_UNPROVEN,
             f"the teardown of unit {unit} of {environment} may delete resources that the unit did not create, because "
