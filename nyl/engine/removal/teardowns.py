@@ -15,7 +15,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` say
        HELD               The unit is held.
        FAILED, UNCERTAIN  Its last teardown failed, or its last teardown or execution is uncertain, and it is not safe
                           to repeat. It needs `nyl recover`.
-       UNREQUESTED        It may delete another unit's resources, so it needs `nyl teardown --unit`.
+       UNREQUESTED        It has a successor, or is a script that never succeeded. It may delete another unit's
+                          resources, so it needs `nyl teardown --unit`.
        HAS_DEPENDENTS     `nyl teardown --all` leaves it for a consumer that keeps its resources.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
@@ -27,7 +28,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` say
    has the same effect.
 4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
 
-With --fail-fast, a teardown that passes these checks also waits while another one needs an approval.
+With --fail-fast, a teardown that passes these checks also waits while another one needs an approval. A failed execution
+does not make it wait: a script is torn down with the spec of its last success.
 
 A started teardown can still stop. The executor checks its plan against the approval and the policies. The driver may
 return `Waiting`, as a publication does until Argo CD has removed its workloads. A later run then continues the

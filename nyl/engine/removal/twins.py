@@ -1,8 +1,11 @@
 """Find the unit that a leaving unit's teardown would damage, after an unannounced rename, move or copy.
 
 A script's *twin* has one of its claims or, without claims, the same teardown inputs. `rules.twins` compares them, and
-this module reads the candidates from the source. For all kinds, a new unit with the same execution key inputs is a
-*look-alike*.
+this module reads the candidates from the source.
+
+A *look-alike* is a new unit of the same kind whose spec is equal or, except for a script, differs in one field. An
+equal spec stops the teardown, and a similar one only causes a warning. `engine/execution/claims.py` also stops the
+teardown if both units use the same Terraform state.
 """
 
 import posixpath

@@ -53,7 +53,7 @@ class TeardownStatus(Enum):
     UNPERMITTED = "unpermitted"
     """It waits for --allow-teardown."""
     UNREQUESTED = "unrequested"
-    """It waits for `nyl teardown --unit`, because its teardown may delete resources that are not its own."""
+    """It has a successor, or is a script that never succeeded, and therefore waits for `nyl teardown --unit`."""
     HAS_PRODUCERS = "has-producers"
     """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
@@ -70,7 +70,7 @@ class TeardownStatus(Enum):
     FAILED = "failed"
     UNCERTAIN = "uncertain"
     BROKEN = "broken"
-    """Its driver or source files are missing."""
+    """Its driver or files are missing, its claims are refused, or Terragrunt excludes it."""
 
 
 READY_OR_UNAPPROVED = (TeardownStatus.READY, TeardownStatus.UNAPPROVED)

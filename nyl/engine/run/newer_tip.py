@@ -11,7 +11,8 @@ Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides.
 
 A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, if the tip
 changes a unit or a producer that it reads, the unit's plan may not delete or replace resources. If the tip is invalid,
-no plan may, and no teardown starts. `reviews.py` applies these limits. They do not affect an execution without a plan.
+no plan may, and no teardown starts. `reviews.py` applies these limits to the deletions and replacements that a plan
+lists. A script lists none, so it runs even if it has a plan step.
 """
 
 from collections.abc import Callable, Mapping
