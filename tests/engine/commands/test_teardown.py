@@ -18,6 +18,7 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import TeardownIntent
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Work
+from nyl.units.commands.driver import CommandDriver
 from nyl.units.outcomes import Failed, FailureCategory
 from tests.engine.builders import (
     HOLD,
@@ -114,6 +115,13 @@ def test_the_result_of_a_dead_run_is_reported(result: Checkpoint, verdict: str, 
     assert (row.kind, str(row.verdict), row.category) == ("Command", verdict, category)
 
 
+def test_the_earlier_receipt_of_an_interrupted_teardown_is_not_reported_as_imported() -> None:
+    result = Checkpoint(observed("db", receipt()), work=Work.TEARDOWN)
+    estate = Estate().record(desired(), observed("db", receipt()))
+    estate.died(run_ref(left={"db": result}, started={"db": deleting(REQUESTED)}))
+    assert rows(conclude(estate)) == [("db", "pending-teardown")]
+
+
 def test_a_unit_that_only_a_dead_run_knew_is_reported_as_removed() -> None:
     result = Checkpoint(observed("db", receipt()), work=Work.TEARDOWN, removed=True)
     estate = Estate().died(run_ref(left={"db": result}, started={"db": deleting(REQUESTED)}))
@@ -137,6 +145,13 @@ def test_released_units_are_forgotten_with_the_last_unit(former: Any, names: Ite
     estate.state = replace(estate.state, environment_record=EnvironmentRecord("dev", S, (), {}, former_units=former))
     record = conclude(estate, *names).transition("alice", NOW).environment
     assert (record and record.former_units) == expected
+
+
+def test_the_last_unit_leaves_an_environment_that_has_no_record() -> None:
+    estate = deployed(removable("a"))
+    estate.state = replace(estate.state, environment_record=None)
+    transition = conclude(estate, "a").transition("alice", NOW)
+    assert (list(transition.desired), transition.environment) == (["a"], None)
 
 
 def test_a_teardown_that_changes_nothing_writes_nothing() -> None:
@@ -163,12 +178,34 @@ def test_named_units_are_checked_announced_and_torn_down_from_the_deployed_commi
     alone.unit("db", teardown=["true"], deletionPolicy="Retain").unit("seed")
     commit = deploy(alone.unit("web", teardown=["true"], approval="manual"))
     alone.commit()
+    refusal(lambda: tear_down(alone, "db", "typo"), Code.UNIT_UNKNOWN)
     refusal(lambda: tear_down(alone, "seed"), Code.TEARDOWN_UNSUPPORTED)
     refusal(lambda: tear_down(alone, "db", approval=ApprovalChoice(("web",))), Code.APPROVAL_INVALID)
     events: list[Event] = []
     report = tear_down(alone, "db", events=events)
     assert (rows(report), report.source, "sourceOverride" in report.details) == ([("db", "removed")], commit, False)
     assert sum(isinstance(each, Step) and "Retain" in each.text for each in events) == 1
+
+
+def test_a_refused_teardown_loses_its_request_but_a_failed_one_keeps_it(
+    alone: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    categories = {
+        "denied": FailureCategory.POLICY,
+        "targeted": FailureCategory.VARIABLES,
+        "failed": FailureCategory.EXECUTION,
+    }
+
+    def fail(_driver: CommandDriver, unit: Any, *_: object) -> Failed:
+        return Failed(categories[unit.spec["teardown"][0]], False, "it stopped", started=False)
+
+    monkeypatch.setattr(CommandDriver, "teardown", fail)
+    for name in categories:
+        alone.unit(name, teardown=[name])
+    deploy(alone)
+    tear_down(alone, *categories)
+    states = {name: alone.stored(f"desired/units/{name}.yaml", "desired")["lifecycle"]["state"] for name in categories}
+    assert states == {"denied": "active", "targeted": "active", "failed": "deleting"}
 
 
 def test_the_source_option_is_recorded_and_repeated(alone: World) -> None:
@@ -192,6 +229,7 @@ def test_tearing_down_everything_obeys_a_new_retain_and_holds_the_units_that_nev
         name: alone.stored(f"desired/units/{name}.yaml", "desired")["lifecycle"]["state"] for name in ("blocked", "web")
     }
     assert states == {"blocked": "held", "web": "deleting"}
+    assert not any("--source" in each.fix for each in report.diagnostics)
     assert ("web", "removed") in rows(tear_down(alone, approval=ApprovalChoice(("web",))))
 
 

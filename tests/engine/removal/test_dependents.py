@@ -20,7 +20,7 @@ from nyl.engine.removal.dependents import (
 from nyl.engine.rules.attempts import start_record
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.resources import RepositoryLocation
-from nyl.state.model.documents import Attempts, InputRecord, SourceRecord
+from nyl.state.model.documents import Attempts, InputRecord, Producer, SourceRecord
 from tests.engine.builders import (
     EARLIER,
     OTHER_KEY,
@@ -137,6 +137,21 @@ def test_a_recorded_unit_uses_a_producer_by_name_or_directory(commits, own, user
     assert [str(each) for each in found] == users
 
 
+def test_a_producer_that_moved_into_the_same_environment_is_not_spared_as_a_foreign_one(commits):
+    moved = Producer("net", "prod", NET[0].unit.uid)
+    retained = desired("app", attempts=Attempts(started=True, producers=(moved,)))
+    assert of_dev(commits, commits.of({})).producers(retained, None) == ()
+
+
+def test_a_unit_spares_no_foreign_producer_because_its_own_state_is_unreadable(commits):
+    found = of_dev(commits, commits.of({}), dev=UNREADABLE)
+    assert found.producers(*applied("app", USES_NET)) == ()
+
+
+def test_an_environment_that_is_not_declared_is_no_preview(commits):
+    assert not of_dev(commits, commits.of({}, ["prod"])).is_disposable
+
+
 @table(
     "source, recorded, user, remains",
     {
@@ -214,6 +229,7 @@ def from_repository(url):
         "another directory": (NET[0], "db", []),
         "the same path in another repository": (from_repository("file:///modules.git"), "net", []),
         "a script": (DB, "net", []),
+        "a module without a recorded source": (replace(NET[0], inputs=InputRecord()), "net", []),
         "another kind with a source": (with_identity(NET[0], kind="OciImage"), "net", []),
     },
 )
@@ -222,6 +238,16 @@ def test_a_declared_unit_of_the_same_environment_protects_a_terraform_directory(
     units = check(unit("app", dependsOnDirectories=[directory]), unit("web"))
     prepared = SimpleNamespace(units=units, source=SimpleNamespace(commit=commit))
     assert [each.unit for each in declared_readers(commits.checkout(commit), prepared, document)] == readers
+
+
+@table("is_own, readers", {"the project's own URL": (True, ["app"]), "another URL": (False, [])})
+def test_a_symlink_is_only_resolved_for_a_module_of_the_projects_repository(world, is_own, readers):
+    world.write("modules/net/main.tf", "")
+    (world.root / "net").symlink_to("modules/net")
+    source = SimpleNamespace(commit=world.commit(push=False))
+    prepared = SimpleNamespace(units=check(unit("app", dependsOnDirectories=["modules/net"])), source=source)
+    url = world.git("remote", "get-url", "origin") if is_own else "file:///modules.git"
+    assert [each.unit for each in declared_readers(workspace(world), prepared, from_repository(url))] == readers
 
 
 READER = applied("app", READS_NET)

@@ -12,6 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.removal.removal_checks import check_decommission, check_removals, current_commits, deletion_policies
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.declarations import RecordedKinds
@@ -20,6 +21,7 @@ from nyl.project.resources import EnvironmentSource
 from nyl.project.templating.units import Rendering
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import Attempts, DesiredUnit, EnvironmentRecord, LifecycleState, ObservedUnit
+from tests.engine import builders
 from tests.engine.builders import COMMAND, HOLD, Estate, desired, environment, observed, receipt, snapshot
 from tests.engine.projects import refusal, workspace
 from tests.engine.rules.tables import OMISSION, table, with_spec
@@ -126,6 +128,7 @@ def policy(
         "deselected beside a mistyped group": ([DB, {FILE: unit(tier="b"), "eu.yaml": mistyped(group())}], TEARDOWN),
         "deselected in another file": ([DB, {**REMOVED, OLD: unit(tier="b")}], TEARDOWN),
         "encrypted beside a deselected namesake": ([DB, {FILE: ENCRYPTED, OLD: unit(tier="b")}], FILE),
+        "deselected in its own file": ([DB, {FILE: unit(tier="b")}], TEARDOWN),
         "disabled beside an encrypted file": ([DB, {FILE: ENCRYPTED, OLD: unit(enabled=False)}], TEARDOWN),
         "moved into an encrypted file": ([DB, {**REMOVED, **SECRET}], "secret.yaml"),
         "an encrypted file follows the removal": ([DB, REMOVED, SECRET], TEARDOWN),
@@ -186,6 +189,17 @@ def test_an_unreadable_group_stops_the_removal_of_a_unit_that_it_may_select(
 ) -> None:
     first, _ = commit(alone, {**DB, **history[0]}, {FILE: unit(tier="b"), **history[1]})
     assert policy(alone, recorded(first), first) == expected
+
+
+@table("change", {"deleted": REMOVED, "deselected in another file": {**REMOVED, OLD: unit(tier="b")}})
+def test_an_encrypted_group_stops_the_removal_although_the_units_own_file_is_gone(alone: World, change: Change) -> None:
+    first, *_ = commit(alone, {**DB, **GROUP}, change, {"eu.yaml": ENCRYPTED})
+    assert policy(alone, recorded(first), first) == "eu.yaml"
+
+
+def test_a_deselected_unit_leaves_although_its_commit_is_lost(alone: World) -> None:
+    commit(alone, {FILE: unit(tier="b")})
+    assert policy(alone, recorded(MISSING), None) == TEARDOWN
 
 
 @pytest.mark.parametrize(("enabled", "expected"), [(False, TEARDOWN), ("{{ 1 == 2 }}", "eu.yaml")])
@@ -254,6 +268,12 @@ OLD_KEPT = {OLD: unit("old", deletionPolicy="Retain")}
         "restored without Retain": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: None}], TEARDOWN),
         "restored, then encrypted": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: ENCRYPTED}], OLD),
         "retained only before the rename": (OLD_KEPT, {OLD: None}, [REMOVED], TEARDOWN),
+        "retained only while it named the former name": (
+            {},
+            {},
+            [{FILE: unit(movedFrom="old", deletionPolicy="Retain")}, DB, REMOVED],
+            TEARDOWN,
+        ),
         "reused by another unit": ({}, OLD_KEPT, [REMOVED], TEARDOWN),
     },
 )
@@ -262,6 +282,13 @@ def test_the_declaration_that_a_reverted_rename_restores_counts(
 ) -> None:
     renamed = commit(alone, before, {**DB, **rename}, *after)[1]
     assert policy(alone, recorded(renamed, former_names=("old",)), renamed) == expected
+
+
+def test_a_filtered_file_may_declare_a_former_name(alone: World) -> None:
+    for direction in ("clean", "smudge"):
+        alone.git("config", f"filter.rot13.{direction}", "tr a-zA-Z n-za-mN-ZA-M")
+    renamed, *_ = commit(alone, DB, REMOVED, {".gitattributes": f"{OLD} filter=rot13\n", **OLD_KEPT})
+    assert policy(alone, recorded(renamed, former_names=("old",)), renamed) == OLD
 
 
 # The commits that `nyl teardown` reads
@@ -341,7 +368,11 @@ def test_tearing_down_an_environment_obeys_a_retain_in_any_current_commit(
 
 @table(
     "source, override, expected",
-    {"a branch": ({}, "base", TEARDOWN), "a promoted environment": (PROMOTED, "main", RETAIN)},
+    {
+        "a branch": ({}, "base", TEARDOWN),
+        "an unmerged branch": ({}, "side", RETAIN),
+        "a promoted environment": (PROMOTED, "main", RETAIN),
+    },
 )
 def test_the_source_option_selects_the_policies_of_one_commit(
     branches: Branches, source: Mapping[str, Any], override: str, expected: DeletionPolicy
@@ -349,6 +380,34 @@ def test_the_source_option_selects_the_policies_of_one_commit(
     kinds = RecordedKinds(lambda _: COMMAND)
     check_decommission(*branches.setting("base", **source), kinds, branches.commits[override])
     assert kinds.policies == {"uid-db": expected}
+
+
+@table("is_spared, expected", {"spared": (True, RETAIN), "active": (False, TEARDOWN)})
+def test_only_a_spared_unit_gets_a_retain_from_another_branch(
+    branches: Branches, is_spared: bool, expected: DeletionPolicy
+) -> None:
+    where, dev, _ = branches.setting("base", commit="base")
+    base = branches.commits["base"]
+    document = recorded(base, lifecycle=LifecycleState.RETAINED, spared_since=base) if is_spared else recorded(base)
+    kinds = RecordedKinds(lambda _: COMMAND)
+    check_decommission(where, dev, ledger_of(document, None), kinds)
+    assert kinds.policies == {"uid-db": expected}
+
+
+def test_a_spared_unit_is_torn_down_with_its_environment_if_no_branch_retains_it(alone: World) -> None:
+    (first,) = commit(alone, DB)
+    ledger = ledger_of(recorded(first, lifecycle=LifecycleState.RETAINED, spared_since=first), first)
+    kinds = RecordedKinds(lambda _: COMMAND)
+    check_decommission(workspace(alone), DEV, ledger, kinds)
+    assert kinds.policies == {"uid-db": TEARDOWN}
+
+
+def test_an_unreachable_remote_stops_the_teardown_of_an_environment(world: World) -> None:
+    (first,) = commit(world, DB)
+    world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
+    kinds = RecordedKinds(lambda _: COMMAND)
+    ledger = ledger_of(recorded(first), first)
+    refusal(lambda: check_decommission(workspace(world), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
 
 
 @pytest.mark.parametrize(("is_unprotected", "expected"), [(False, RETAIN), (True, TEARDOWN)])
@@ -397,12 +456,12 @@ class Fork(NamedTuple):
     removed: str
     hotfix: str
 
-    def check(self, ledger: Ledger, source: str, head: str = "", *, spares: bool = True) -> int:
-        """Check the removals of a commit that declares no unit, and return the number of warnings."""
+    def check(self, ledger: Ledger, source: str, head: str = "", *, spares: bool = True, **units: CheckedUnit) -> int:
+        """Check the removals of a commit that declares only `units`, and return the number of warnings."""
         self.world.git("checkout", "-q", "--detach", head or source)
         where = workspace(self.world)
         rendered = RenderedEnvironment(DEV, Source(source), where.partial_project_at(source), Rendering({}))
-        prepared = PreparedEnvironment(rendered, {}, (), {}, {})
+        prepared = PreparedEnvironment(rendered, units, (), {}, {})
         forks = Forks(where, prepared, States(where).store(DEV), ledger) if spares else None
         return len(check_removals(prepared, ledger, where, forks))
 
@@ -428,6 +487,23 @@ def test_a_hotfix_spares_a_unit_and_warns(fork: Fork, has_record: bool) -> None:
 def test_a_unit_without_a_teardown_is_spared_without_a_warning(fork: Fork) -> None:
     ledger = ledger_of(desired(source_commit=fork.added), fork.added)
     assert (fork.check(ledger, fork.hotfix), spared_since(ledger)) == (0, fork.added)
+
+
+def test_a_hotfix_does_not_spare_a_unit_that_it_declares(fork: Fork) -> None:
+    ledger = ledger_of(recorded(fork.added), fork.added)
+    declared = builders.check(builders.unit("db"))
+    assert (fork.check(ledger, fork.hotfix, **declared), ledger.desired) == (0, {})
+
+
+def test_a_unit_that_another_kind_replaces_gets_no_warning_that_it_is_kept(fork: Fork) -> None:
+    ledger = ledger_of(recorded(fork.added), fork.added)
+    db = builders.check(builders.unit("db"))["db"]
+    assert fork.check(ledger, fork.hotfix, db=replace(db, rendered=replace(db.rendered, kind="OpenTofu"))) == 0
+
+
+def test_no_unit_is_spared_without_the_branch_history(fork: Fork) -> None:
+    ledger = ledger_of(recorded(fork.added), fork.added)
+    assert (fork.check(ledger, fork.hotfix, spares=False), ledger.desired) == (0, {})
 
 
 def test_a_hotfix_does_not_spare_a_unit_that_is_held_retained_or_never_ran(fork: Fork) -> None:

@@ -85,6 +85,12 @@ def test_a_producer_starts_as_soon_as_its_consumer_is_removed() -> None:
     assert finish(teardowns, "top") == Unblocked(["base"])
 
 
+def test_an_agenda_without_a_record_keeps_its_own_decisions() -> None:
+    shared = agenda(pair())
+    teardowns = Teardowns(shared.work, shared.ledger)
+    assert (teardowns.ready(()), statuses(shared)) == (["top"], {})
+
+
 def test_a_producer_that_is_not_named_is_neither_decided_nor_started() -> None:
     teardowns = agenda(pair(), only=frozenset({"top"}))
     assert (teardowns.ready(()), statuses(teardowns)) == (["top"], {"top": "ready"})
