@@ -14,6 +14,7 @@ from nyl.engine.execution.agenda import Ended, RunOutcome
 from nyl.engine.model.events import Event, Step
 from nyl.engine.model.requests import ApprovalChoice, TeardownRequest
 from nyl.engine.model.results import EnvironmentReport
+from nyl.engine.prepare.states import States
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.teardown import TeardownIntent
 from nyl.state.model.coordination import Checkpoint
@@ -27,6 +28,7 @@ from tests.engine.builders import (
     S,
     codes,
     desired,
+    environment,
     failed,
     identity,
     landed,
@@ -206,6 +208,14 @@ def test_a_refused_teardown_loses_its_request_but_a_failed_one_keeps_it(
     tear_down(alone, *categories)
     states = {name: alone.stored(f"desired/units/{name}.yaml", "desired")["lifecycle"]["state"] for name in categories}
     assert states == {"denied": "active", "targeted": "active", "failed": "deleting"}
+
+
+def test_a_named_teardown_neither_reads_nor_holds_the_other_units(alone: World) -> None:
+    alone.unit("db", teardown=["true"]).unit("broken", script="exit 1", teardown=["true"])
+    deploy(alone.unit("blocked", dependsOn=["broken"]))
+    alone.write("units/broken.yaml", "a: [\n").commit()
+    assert rows(tear_down(alone, "db")) == [("db", "removed")]
+    assert "blocked" not in States(workspace(alone)).store(environment()).read().desired
 
 
 def test_the_source_option_is_recorded_and_repeated(alone: World) -> None:

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -17,6 +18,7 @@ from nyl.engine.removal.dependents import (
     declared_readers,
     recorded_needs,
 )
+from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.rules.attempts import start_record
 from nyl.engine.rules.ledger import Ledger
 from nyl.project.resources import RepositoryLocation
@@ -37,6 +39,7 @@ from tests.engine.builders import (
 )
 from tests.engine.commits import Commits, MemoryStates, applied, script, state_of, tofu
 from tests.engine.projects import workspace
+from tests.engine.removal.estates import ALLOWED, FACTS
 from tests.engine.rules.tables import OMISSION, table, with_identity
 from tests.support.worlds.world import World
 
@@ -180,6 +183,21 @@ def test_only_a_teardown_beside_other_environments_fetches_again(commits, enviro
     found.states.preview_states = [state_of("pr-1", applied("pr-1/app", USES_NET)), state_of("pr-2")]
     found.states.undeclared_locations()
     assert (found.previews("net"), found.states.fetches) == (previews, fetches)
+
+
+def test_a_selected_preview_does_not_protect_a_producer(commits):
+    where = commits.checkout(commits.of({}, ["prod", "test"]), in_preview=True)
+    user = applied("app", script(dependsOn=[{"unit": "net", "environment": "prod"}]))
+    states = MemoryStates(where, dev=state_of("dev", user), prod=state_of("prod", applied("prod/net", script())))
+    assert ForeignDependents(states, "prod", where.worktree.environments)("net") == ()
+
+
+@table("executor, fetches", {"a plan": (None, 1), "a teardown": (MagicMock(), 2)})
+def test_only_a_run_with_an_executor_fetches_the_dependents_again(commits, executor, fetches):
+    states = of_dev(commits, commits.of({})).states
+    states.undeclared_locations()
+    lifecycle_work(states, FACTS, ALLOWED, {}, executor).foreign("net")
+    assert states.fetches == fetches
 
 
 def test_the_only_environment_reads_the_previews_of_its_template(commits):

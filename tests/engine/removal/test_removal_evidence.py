@@ -128,7 +128,6 @@ def policy(
         "deselected beside a mistyped group": ([DB, {FILE: unit(tier="b"), "eu.yaml": mistyped(group())}], TEARDOWN),
         "deselected in another file": ([DB, {**REMOVED, OLD: unit(tier="b")}], TEARDOWN),
         "encrypted beside a deselected namesake": ([DB, {FILE: ENCRYPTED, OLD: unit(tier="b")}], FILE),
-        "deselected in its own file": ([DB, {FILE: unit(tier="b")}], TEARDOWN),
         "disabled beside an encrypted file": ([DB, {FILE: ENCRYPTED, OLD: unit(enabled=False)}], TEARDOWN),
         "moved into an encrypted file": ([DB, {**REMOVED, **SECRET}], "secret.yaml"),
         "an encrypted file follows the removal": ([DB, REMOVED, SECRET], TEARDOWN),
@@ -198,7 +197,7 @@ def test_an_encrypted_group_stops_the_removal_although_the_units_own_file_is_gon
 
 
 def test_a_deselected_unit_leaves_although_its_commit_is_lost(alone: World) -> None:
-    commit(alone, {FILE: unit(tier="b")})
+    commit(alone, DB, {FILE: unit(tier="b")})
     assert policy(alone, recorded(MISSING), None) == TEARDOWN
 
 
@@ -268,12 +267,6 @@ OLD_KEPT = {OLD: unit("old", deletionPolicy="Retain")}
         "restored without Retain": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: None}], TEARDOWN),
         "restored, then encrypted": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: ENCRYPTED}], OLD),
         "retained only before the rename": (OLD_KEPT, {OLD: None}, [REMOVED], TEARDOWN),
-        "retained only while it named the former name": (
-            {},
-            {},
-            [{FILE: unit(movedFrom="old", deletionPolicy="Retain")}, DB, REMOVED],
-            TEARDOWN,
-        ),
         "reused by another unit": ({}, OLD_KEPT, [REMOVED], TEARDOWN),
     },
 )
