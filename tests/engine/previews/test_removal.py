@@ -143,11 +143,20 @@ def test_source_replaces_a_teardown_and_is_repeated_in_the_fix(deployed):
     assert "then run `nyl preview down --source 'HEAD^{}' pr-7`" in problem.fix
 
 
-def test_the_fix_for_a_failed_teardown_repeats_the_command(deployed):
-    (deployed.tmp / "home/outage").touch()
+def test_a_failed_teardown_is_continued_by_the_same_command_or_by_prune(deployed):
+    outage = deployed.tmp / "home/outage"
+    outage.touch()
     removed, (problem,) = down(deployed)
     assert (removed, preview_refs(deployed)) == (False, [STATE])
     assert "then run `nyl preview down pr-7`" in problem.fix
+    outage.unlink()
+    assert (prune(deployed), services(deployed)) == (({"pr-7": True}, ()), [])
+
+
+def test_a_removal_also_tears_down_the_version_of_a_failed_push(deployed):
+    service(deployed, script="exit 1", teardown='touch "$HOME/new"', claims=CLAIMS).commit()
+    up(deployed, exits=3)
+    assert (down(deployed), (deployed.tmp / "home/new").exists()) == ((True, ()), True)
 
 
 def claim_in_dev(world, *claims):

@@ -4,6 +4,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.engine.model.events import Step
 from nyl.engine.model.requests import PromotionChoice, Selection
 from nyl.engine.promotion.decision import PromoteRequest
 from nyl.engine.promotion.promote import assume_promotion, promote
@@ -54,6 +55,19 @@ def test_a_failure_after_the_promotion_is_a_warning_and_is_planned_only_by_name(
     assert promoted(pending).startswith("unchanged NYL-PROMOTE-NO-EVIDENCE")
 
 
+def test_a_failure_during_the_promotion_is_reported_with_it(pending):
+    def fail_once_promoted(event):
+        if isinstance(event, Step) and event.text == "reading the states of dev" and is_recorded():
+            pending.nyl("attest", "-e", "dev", "--name", "qa", "--result", "fail")
+
+    def is_recorded():
+        return pipeline.record(pending)["sequence"] == 2
+
+    where = workspace(pending)
+    where.listener = fail_once_promoted
+    assert promoted(pending, where=where).startswith("promoted NYL-PROMOTE-NO-EVIDENCE")
+
+
 def test_a_plan_asks_for_a_reason_for_a_rollback_and_the_promotion_after_it(pending):
     assert assumed(pending, "HEAD^") is None
     assert "--reason" not in str(assumed(pending).command)
@@ -61,6 +75,11 @@ def test_a_plan_asks_for_a_reason_for_a_rollback_and_the_promotion_after_it(pend
     assert "--reason" in str(assumed(pending, "HEAD^").command)
     promoted(pending, revision="HEAD^", reason="outage")
     assert "--reason" in str(assumed(pending, "HEAD").command)
+
+
+def test_a_newer_version_does_not_warn_of_scripts_that_run_again(pending):
+    reconciled(pending, "staging")
+    assert promoted(pending, dry_run=True) == "would-promote"
 
 
 def test_a_plan_selects_only_the_target(pending):
@@ -93,7 +112,7 @@ def test_a_revision_must_exist_unless_it_is_a_commit_id(pending):
     assert promoted(pending, revision="abcdef0", dry_run=True).startswith("refused NYL-PROMOTE-NO-EVIDENCE")
 
 
-def test_an_attested_path_needs_attestations_at_head_except_for_a_rollback(pending):
+def test_an_attested_path_needs_attestations_at_head_except_for_a_rollback_or_a_waiver(pending):
     first = pending.git("rev-parse", "HEAD^")
     promoted(pending)
     pending.environment("dev", unitSelector={"matchLabels": {"in": "dev"}})
@@ -102,6 +121,7 @@ def test_an_attested_path_needs_attestations_at_head_except_for_a_rollback(pendi
     assert promoted(pending, dry_run=True).startswith("refused NYL-ATTESTATIONS-UNSUPPORTED")
     declare_path(pending, evidence="attested").commit()
     assert promoted(pending, revision=first, reason="outage", dry_run=True) == "would-promote"
+    assert promoted(pending, waives_evidence=True, reason="outage", dry_run=True) == "unchanged"
 
 
 def on_branch(world):
@@ -192,3 +212,11 @@ def test_a_rollback_is_refused_if_a_unit_could_not_read_its_producer_unless_that
     assert "nyl hold -e staging --unit app" in promoted(world, **rollback)
     world.nyl("hold", "-e", "staging", "--unit", "app", "--reason", "outage")
     assert promoted(world, **rollback) == "would-promote"
+
+
+def test_only_a_rollback_of_the_source_commit_is_checked_against_the_producers(tmp_path):
+    world = copied(tmp_path, _shared)
+    each = {"matchLabels": {"in": "each"}}
+    source = {"revision": "main", "commit": world.git("rev-parse", "HEAD^")}
+    world.environment("staging", unitSelector=each, source=source).commit()
+    assert promoted(world, revision="HEAD~2", reason="outage", dry_run=True) == "would-promote"

@@ -58,6 +58,7 @@ def web():
         "failed and forward-only": ([db(**OLD), unit("web")], {"condition": failed(), "kept": ["db"]}, "web."),
         "failed and held": ([db(**OLD), unit("web")], {"condition": failed(), "held": ["db"]}, "web."),
         "its key needs a fingerprint": ([db(**OLD)], {"unknown": ["db"]}, "db (if its inputs change)."),
+        "held, and its key needs a fingerprint": ([db(**OLD)], {"held": ["db"], "unknown": ["db"]}, ""),
         "failed for now": ([db(**OLD)], {"condition": failed(retryable=True)}, "db."),
         "failed and idempotent": ([db(**OLD, idempotent=True)], {"condition": failed()}, "db. Recover."),
         "a failed teardown": (

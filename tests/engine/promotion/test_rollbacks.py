@@ -58,6 +58,7 @@ def outcome(pipeline, name="to-staging", **options):
     {
         "a newer state": ("v1 > v2", {}, "d02"),
         "a named newer state": ("v1 > v2 v3", {"revision": "v2"}, "d02"),
+        "a newer state before one that failed": ("v1 > v2 v3 fail", {}, "d02"),
         "the promoted state": ("v1 v2 >", V2, "unchanged"),
         "no state since the promoted one": ("v1 > v2?", {}, "NO-EVIDENCE"),
         "an older commit is deployed again": ("v2 > v1", {}, "ROLLBACK"),
@@ -95,6 +96,11 @@ def outcome(pipeline, name="to-staging", **options):
             V1 | ANYWAY,
             "d01 rollback restored withdraws",
         ),
+        "an override after a reconciled withdrawal": (
+            "v1 > ! v2 > >v1 ! v1 fail",
+            V1 | ANYWAY,
+            "d01 rollback restored withdraws",
+        ),
         "an ignored failure": ("v1 fail", {"ignored": (IgnoredAttestation("environment", "qa", ""),)}, "d01"),
         "another ignored failure": ("v1 fail", {"ignored": (IgnoredAttestation("web", "qa", ""),)}, "NO-EVIDENCE"),
     },
@@ -123,6 +129,26 @@ def test_a_rollback_does_not_need_the_history_of_the_source():
     pipeline = after("v1 > ! v2 > !", **IMAGE)
     pipeline.dev = Pipeline().dev
     assert (outcome(pipeline, **V1), outcome(pipeline, **V1)) == ("d01 rollback restored", "unchanged")
+
+
+def test_a_rollback_restores_the_promoted_state_of_a_commit_that_has_settled_twice():
+    assert decide(after("v1 > ! v2 > ! v1").search(**V1)).state.desired_commit == "d01"
+
+
+def test_a_rollback_of_the_source_stops_its_version_before_it_is_reconciled():
+    pipeline = after("v1 > ! v2 > ! >v1")
+    assert outcome(pipeline, "to-prod", **V2) == "ROLLBACK"
+    assert refusal(pipeline, "to-prod", **V2).startswith("choose a state")
+
+
+def test_a_rollback_within_one_commit_rejects_only_the_values_that_it_left():
+    pipeline = Pipeline().declare(values={"size": ValueSelector("web", input="/size")})
+    for size in (1, 2, 3):
+        pipeline.dev.deploy("v1", web=replace(unit(size=size), resolved_spec={"size": size}))
+    for state in ("d01", "d02", "d01"):
+        pipeline.promote(state_revision=state, reason="test")
+        pipeline.staging.deploy("v1")
+    assert [outcome(pipeline, state_revision=state, reason="test") for state in ("d02", "d03")] == ["ROLLBACK", "d03"]
 
 
 def test_a_diverged_state_does_not_go_back_if_the_promoted_state_is_unknown():
@@ -248,6 +274,12 @@ def test_a_live_run_is_named_when_it_stops_the_soak_time():
     runs = {"run": replace(run, record=replace(run.record, started_at=hour(1)))}
     pipeline.dev.snapshot = replace(pipeline.dev.snapshot, runs=runs)
     assert refusal(pipeline).startswith("check the unfinished run")
+
+
+def test_a_state_that_the_source_has_undone_is_refused_for_its_missing_evidence_first():
+    search = after("v2 v1?", **ATTESTED).search()
+    (reason,) = search.missing(search.newest)
+    assert "qa" in reason
 
 
 def test_a_state_that_the_source_has_undone_can_be_named():

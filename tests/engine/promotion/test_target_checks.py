@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.engine.model.requests import PromotionChoice, Selection
 from nyl.engine.promotion.decision import PromoteRequest
 from nyl.engine.promotion.promote import assume_promotion, promote
-from tests.engine.projects import refusal, workspace
+from tests.engine.projects import reconciled, refusal, workspace
 from tests.support.worlds import pipeline
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
@@ -23,9 +23,9 @@ def pending(tmp_path) -> World:
     return copied(tmp_path, pipeline.pending)
 
 
-def errors(world):
+def errors(world, path=PATH):
     """Return the codes that a dry run reports."""
-    return [each.code for each in promote(workspace(world), PromoteRequest(PATH, dry_run=True)).all_diagnostics]
+    return [each.code for each in promote(workspace(world), PromoteRequest(path, dry_run=True)).all_diagnostics]
 
 
 def staging(world, **spec):
@@ -41,6 +41,12 @@ def other_path(world):
 def test_values_are_promoted_before_the_path_that_delivers_the_source_commit(pending):
     staging(other_path(pending), source={"fromPromotion": {"path": "other"}}).commit()
     assert errors(pending) == []
+
+
+def test_values_are_checked_at_the_source_commit_that_another_path_has_delivered(pending):
+    other_path(pending).unit("deploy", labels=IN_STAGING, timeout="soon").commit()
+    reconciled(pending)
+    assert (errors(pending), errors(pending, "other")) == ([Code.PROMOTION_INVALID], [])
 
 
 def test_each_value_is_checked_only_when_its_own_path_is_promoted(pending):

@@ -76,6 +76,7 @@ DATA = "reverts the change to app (data)"
     {
         "an unrelated merge": (app(1), [app(2)], [OTHER], ""),
         "a further change": (app(1), [app(2)], [app(3)], ""),
+        "the removal of a unit that does not run": (both(app(1), CACHE), [app(2)], [NO_CACHE], ""),
         "a revert": (app(1), [app(2)], [app(1)], VERSION),
         "a revert, then a second attempt": (app(1), [app(2)], [app(1), app(3)], VERSION),
         "a revert to an undeployed version": (app(1), [app(2), app(3)], [app(2)], VERSION),
@@ -116,6 +117,18 @@ DATA = "reverts the change to app (data)"
             [lines("A---b")],
             [both(without("data"), file("data2", "A\n-\n-\n-\nb\n")), file("data2", "a\n-\n-\n-\nb\n")],
             "reverts the change to app (data2)",
+        ),
+        "a deleted file that returns, then a second attempt": (
+            both(READS_DATA, lines("a"), file("data2", "b")),
+            [without("data2")],
+            [file("data2", "b"), without("data2")],
+            "reverts the change to app (data2)",
+        ),
+        "a reverted file that the unit does not read": (
+            both(app(1), OLD_README),
+            [both(app(2), NEW_README)],
+            [both(app(3), OLD_README)],
+            "",
         ),
         "a reverted fingerprint": (
             both(FINGERPRINT, lines("a")),
@@ -185,7 +198,18 @@ DATA = "reverts the change to app (data)"
     },
 )
 def test_a_newer_commit_that_undoes_the_work_stops_the_job(branch, deployed, job, later, objection):
-    assert branch.deploy(deployed).start_job(*job).merge(*later).objection() == objection
+    branch.deploy(deployed).start_job(*job).merge(*later)
+    if objection:
+        assert branch.objection() == objection
+    else:
+        assert branch.tip() is not None  # no other error stops the job either
+
+
+def test_a_return_to_a_field_of_a_deployed_hotfix_is_a_revert(branch):
+    branch.merge(app(0)).deploy(app(1))
+    branch.world.git("reset", "-q", "--hard", "HEAD^")
+    branch.start_job(app(2)).merge(app(1, arguments=["new"]), app(3))
+    assert branch.objection() == VERSION
 
 
 def test_a_version_before_the_deployed_one_is_a_new_change_even_after_a_rebase(branch):
@@ -207,6 +231,12 @@ def test_a_revert_counts_if_the_deployed_document_was_not_kept(branch):
     branch.deploy(app(1))
     branch.estate.record(replace(branch.estate.state.desired["app"], execution_key=KEY))
     assert branch.start_job(app(2)).merge(app(1)).objection() == "reverts the change to app"
+
+
+def test_a_further_change_is_no_revert_if_the_deployed_document_was_not_kept(branch):
+    branch.deploy(app(1))
+    branch.estate.record(replace(branch.estate.state.desired["app"], execution_key=KEY))
+    assert branch.start_job(app(2)).merge(app(3)).tip() is not None
 
 
 def test_a_job_without_changes_of_its_own_reads_no_history(branch):
@@ -264,6 +294,18 @@ def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branc
     tip = branch.start_job(unit("queue")).merge(both(NO_CACHE, reader("replica"), file("README", "new"))).tip()
     assert tip.deletion_refusal == ""
     assert [name for name in ("db", "cache", "chart", "app") if tip.destruction_refusal(name)] == ["cache", "app"]
+
+
+def test_a_producer_in_another_environment_is_not_compared_with_the_values_of_its_namesake(branch):
+    db = unit("db", writes={"host": "a"}, labels={"in": "each"})
+    values = {"host": from_unit("db", "host")}
+    chart = unit("chart", fingerprint=["echo", "1"], writes={"id": "c"}, values=values, labels={"in": "each"})
+    branch.world.environment("shared", unitSelector={"matchLabels": {"in": "each"}})
+    branch.deploy(both(db, chart))
+    branch.estate.others = {"shared": {name: each.rendered for name, each in branch.estate.units.items()}}
+    consumer = unit("app", values={"id": from_unit("chart", "id", "shared")})
+    tip = branch.start_job(both(OTHER, consumer)).merge(NEW_README).tip()
+    assert [name for name in ("chart", "app") if tip.destruction_refusal(name)] == ["app"]
 
 
 def test_a_fingerprint_that_fails_forbids_destruction(branch):
