@@ -137,9 +137,9 @@ def test_an_invalid_configuration_stops_prune_but_not_down(deployed):
 
 
 def test_source_replaces_a_teardown_and_is_repeated_in_the_fix(deployed):
-    service(deployed, teardown="exit 1", claims=CLAIMS).commit()
+    service(deployed, teardown='echo >> "$HOME/teardowns"; exit 1', claims=CLAIMS).commit()
     removed, (problem,) = down(deployed, source="HEAD^{}")
-    assert not removed
+    assert (removed, (deployed.tmp / "home/teardowns").read_text().count("\n")) == (False, 1)
     assert "then run `nyl preview down --source 'HEAD^{}' pr-7`" in problem.fix
 
 
