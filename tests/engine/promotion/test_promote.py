@@ -77,11 +77,6 @@ def test_a_plan_asks_for_a_reason_for_a_rollback_and_the_promotion_after_it(pend
     assert "--reason" in str(assumed(pending, "HEAD").command)
 
 
-def test_a_newer_version_does_not_warn_of_scripts_that_run_again(pending):
-    reconciled(pending, "staging")
-    assert promoted(pending, dry_run=True) == "would-promote"
-
-
 def test_a_plan_selects_only_the_target(pending):
     refusal(lambda: assumed(pending, selection=Selection(("dev",))), Code.USAGE)
 

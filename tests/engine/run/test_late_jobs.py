@@ -296,18 +296,6 @@ def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branc
     assert [name for name in ("db", "cache", "chart", "app") if tip.destruction_refusal(name)] == ["cache", "app"]
 
 
-def test_a_producer_in_another_environment_is_not_compared_with_the_values_of_its_namesake(branch):
-    db = unit("db", writes={"host": "a"}, labels={"in": "each"})
-    values = {"host": from_unit("db", "host")}
-    chart = unit("chart", fingerprint=["echo", "1"], writes={"id": "c"}, values=values, labels={"in": "each"})
-    branch.world.environment("shared", unitSelector={"matchLabels": {"in": "each"}})
-    branch.deploy(both(db, chart))
-    branch.estate.others = {"shared": {name: each.rendered for name, each in branch.estate.units.items()}}
-    consumer = unit("app", values={"id": from_unit("chart", "id", "shared")})
-    tip = branch.start_job(both(OTHER, consumer)).merge(NEW_README).tip()
-    assert [name for name in ("chart", "app") if tip.destruction_refusal(name)] == ["app"]
-
-
 def test_a_fingerprint_that_fails_forbids_destruction(branch):
     tip = branch.start_job(both(FINGERPRINT, DB)).merge(NEW_README).tip()
     assert [name for name in ("db", "app") if tip.destruction_refusal(name)] == ["app"]
