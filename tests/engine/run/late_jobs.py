@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.records import RunFacts
@@ -76,5 +77,7 @@ class Branch:
         try:
             assert self.tip() is not None
         except NylError as error:
+            if error.diagnostic.code is not Code.SOURCE_SUPERSEDED:
+                raise
             return error.diagnostic.message.partition("the newer commit ")[2].partition(" ")[2].rstrip(".")
         return ""

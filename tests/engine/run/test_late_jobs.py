@@ -198,11 +198,7 @@ DATA = "reverts the change to app (data)"
     },
 )
 def test_a_newer_commit_that_undoes_the_work_stops_the_job(branch, deployed, job, later, objection):
-    branch.deploy(deployed).start_job(*job).merge(*later)
-    if objection:
-        assert branch.objection() == objection
-    else:
-        assert branch.tip() is not None  # no other error stops the job either
+    assert branch.deploy(deployed).start_job(*job).merge(*later).objection() == objection
 
 
 def test_a_return_to_a_field_of_a_deployed_hotfix_is_a_revert(branch):
@@ -236,7 +232,7 @@ def test_a_revert_counts_if_the_deployed_document_was_not_kept(branch):
 def test_a_further_change_is_no_revert_if_the_deployed_document_was_not_kept(branch):
     branch.deploy(app(1))
     branch.estate.record(replace(branch.estate.state.desired["app"], execution_key=KEY))
-    assert branch.start_job(app(2)).merge(app(3)).tip() is not None
+    assert branch.start_job(app(2)).merge(app(3)).objection() == ""
 
 
 def test_a_job_without_changes_of_its_own_reads_no_history(branch):
