@@ -5,7 +5,7 @@ Drivers that render project resources also get the project at a source commit fr
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from threading import Lock
 from typing import TYPE_CHECKING
 
@@ -75,7 +75,7 @@ class RenderedEnvironment(Struct, frozen=True):
         return self.environment.name
 
 
-class PreparedEnvironment(Struct, frozen=True):
+class PreparedEnvironment(Struct, frozen=True, dict=True):
     """An environment with validated units and their input files."""
 
     rendered: RenderedEnvironment
@@ -107,8 +107,8 @@ class PreparedEnvironment(Struct, frozen=True):
         """The Environment's `spec.source`, or None if --source or --worktree overrides it."""
         return None if self.source.override or self.source.snapshot else self.environment.source
 
-    @property
-    def kinds(self) -> dict[str, tuple[str, str]]:
+    @cached_property
+    def kinds(self) -> Mapping[str, tuple[str, str]]:
         """Unit -> declared apiVersion and kind."""
         return {name: (unit.rendered.api_version, unit.rendered.kind) for name, unit in self.units.items()}
 

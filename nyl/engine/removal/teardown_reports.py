@@ -131,6 +131,12 @@ class Deletions(Struct, frozen=True, dict=True):
                 failures[name] = ended.outcome
         return failures
 
+    @cached_property
+    def has_planned_teardown(self) -> bool:
+        """Whether a teardown that has a plan waits for --allow-teardown."""
+        grants = (decision.grant for decision in self.record.decisions.values())
+        return any(grant.teardown and grant.has_plan for grant in grants if grant is not None)
+
     def overrides_declaration(self, name: str) -> bool:
         """Return whether a started or requested teardown will continue although the unit is declared."""
         document = self.ledger.desired_of(name)

@@ -274,8 +274,7 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
         case Cause.NEWER_COMMIT:
             return tip_warning(environment, Sentence(f"unit {unit} stays in {environment}: ", stop.text), unit)
         case Cause.TEARDOWN_NOT_ALLOWED:
-            grants = (each.grant for each in deletions.record.decisions.values() if each.grant)
-            run = allowing_command(environment, stop.lifted_by, grants)
+            run = allowing_command(environment, stop.lifted_by, starts_planned_teardown=deletions.has_planned_teardown)
             message, fix = _unpermitted(document, stop, run, is_rolled_back=unit in deletions.ledger.rolled_back)
         case Cause.SHARED_RESOURCES | Cause.NEVER_SUCCEEDED:
             message, fix = _unrequested(deletions, document, stop)

@@ -74,13 +74,13 @@ def teardown_step(
     return _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
 
 
-def allowing_command(environment: str, grant: Grant | None, others: Iterable[Grant]) -> CommandLine:
-    """Return the reconcile for a teardown that waits for --allow-teardown, which also starts the `others`.
+def allowing_command(environment: str, grant: Grant | None, *, starts_planned_teardown: bool) -> CommandLine:
+    """Return the reconcile for a teardown that waits for --allow-teardown, which also starts all other teardowns.
 
     The step of a unit without a plan includes no review, so it omits the option if another teardown has a plan.
     """
     is_reviewed = grant is not None and grant.has_plan
-    hides_plan = not is_reviewed and any(other.teardown and other.has_plan for other in others)
+    hides_plan = starts_planned_teardown and not is_reviewed
     return command("reconcile", environment, allow_teardown=not hides_plan)
 
 
