@@ -26,26 +26,21 @@ settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
 settings.register_profile("soak", _ANYWHERE, max_examples=1_000, derandomize=False)
 settings.load_profile("nyl")
 
-_SLOW_SCENARIOS = "convergence faults histories kubernetes lifecycle previews promotion recovery runs state stops"
+_SLOW_SCENARIOS = (
+    "convergence drivers faults histories kubernetes lifecycle previews promotion recovery runs state stops"
+)
 _SLOW = (
     "tests/action/",
+    "tests/cli/kubernetes/test_discover_applications.py",
+    "tests/cli/shared/test_github_run.py",
+    "tests/cli/test_update_github.py",
     "tests/docs/pages/",
+    "tests/scenarios/test_bad_input.py",
+    "tests/scenarios/test_git_processes.py",
     "tests/scenarios/test_pre_push.py",
     *(f"tests/scenarios/{name}/" for name in _SLOW_SCENARIOS.split()),
 )
 """End-to-end tests that run nyl many times each."""
-
-_GUARD_SCENARIOS = {
-    "test_a_newcomer_is_refused_and_does_not_block_the_owner",
-    "test_a_takeover_stops_both_units_until_the_leaving_one_is_forgotten",
-    "test_a_later_retain_stops_a_teardown",
-    "test_an_invalid_tip_allows_only_work_that_destroys_nothing",
-    "test_a_rollback_to_before_a_name_was_reused_keeps_the_original_resource",
-    "test_approvals_holds_and_retain_do_not_stop_a_removal",
-    "test_a_failed_teardown_expires_the_preview_and_prune_continues_with_the_others",
-    "test_a_late_failure_in_the_first_stage_blocks_the_last_until_it_is_overridden",
-}
-"""Scenarios among those that the quick suite runs anyway, because they check guards that need repositories."""
 
 _FIRST = "tests/scenarios/drivers/test_docker.py"
 """Starts first, because it takes a minute. Workers steal from the end of a queue, so its tests share one engine."""
@@ -66,7 +61,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.nodeid.startswith(_SLOW) and item.originalname not in _GUARD_SCENARIOS:
+    if item.nodeid.startswith(_SLOW):
         item.add_marker("slow")
 
 
