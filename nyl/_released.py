@@ -36,7 +36,7 @@ from nyl.engine.rules.attestations import attestation_reports
 from nyl.engine.rules.conditions import _held_warning
 from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.rules.lifecycle import Kind, is_tombstone
 from nyl.engine.rules.permissions import Ceiling, Consent, Permission, check_change
 from nyl.engine.run import run
 from nyl.engine.run.transaction import DraftTransition, StateChange
@@ -156,6 +156,11 @@ def state_change(
         promotions=promotions or {},
     )
     return StateChange(transition, count, details or {}, diagnostics)
+
+
+def kinds_of(units: Mapping[str, CheckedUnit]) -> dict[str, Kind]:
+    """Return the ownership set with each unit's kind."""
+    return {name: (unit.rendered.api_version, unit.rendered.kind) for name, unit in units.items()}
 
 
 def citing_tombstones(unit: UnitIdentity, ledger: Ledger, tombstones: Iterable[str] | None = None) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment, RenderedEnvironm
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit, ReferenceScope, Renderings, check_units
-from nyl.engine.removal.teardowns import LifecycleWork, TearDownUnit, kinds_of
+from nyl.engine.removal.teardowns import LifecycleWork, TearDownUnit
 from nyl.engine.resolution.dead_runs import settle_without_keys
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolver import ForeignProducer, InputsOf, Resolution, Resolver
@@ -416,7 +416,7 @@ class Estate:
     ) -> LifecycleWork:
         """The lifecycle of a run, whose teardowns work on no files."""
         kinds = RecordedKinds(lambda _: self.driver)
-        owned = kinds_of(self.units)
+        owned = {name: (each.rendered.api_version, each.rendered.kind) for name, each in self.units.items()}
         return LifecycleWork(
             facts, permissions, owned, kinds, lambda name: self.users.get(name, ()), deletes, self._recorded, tear_down
         )

@@ -39,7 +39,7 @@ from nyl.engine.prepare.promotions import Promotions, confirm_promotion, unappli
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.validation import has_claims
 from nyl.engine.prepare.workspace import commit_identity
-from nyl.engine.removal.teardowns import LifecycleWork, kinds_of, lifecycle_work
+from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.resolution.source_checks import check_source
@@ -226,8 +226,7 @@ class ReconcileRun(Run):
         rules = self._run_rules()
         # A run with --unit deletes nothing.
         deletes = self._only is None
-        owned = kinds_of(prepared.units)
-        self._lifecycle = lifecycle_work(states, facts, permissions, owned, executor, deletes=deletes)
+        self._lifecycle = lifecycle_work(states, facts, permissions, prepared.kinds, executor, deletes=deletes)
         promotions = Promotions.of(prepared, snapshot.promotions)
         own = own_inputs(self._invocation, prepared, executor.slots, promotions, self._fingerprints)
         self._resolver = resolve_environment(

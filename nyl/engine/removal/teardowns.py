@@ -51,7 +51,7 @@ from nyl.engine.model.references import Dependent
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.recorded_units import CurrentDirectory, RecordedUnit
 from nyl.engine.prepare.states import States
-from nyl.engine.prepare.units import CheckedUnit, is_terraform
+from nyl.engine.prepare.units import is_terraform
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.dependents import (
     ForeignDependents,
@@ -735,11 +735,6 @@ def lifecycle_work(
 
     preview = PreviewTeardowns(executor)
     return replace(work, read=preview.read, run=preview.tear_down, preview=preview)
-
-
-def kinds_of(units: Mapping[str, CheckedUnit]) -> dict[str, Kind]:
-    """Return the ownership set with each unit's kind."""
-    return {name: (unit.rendered.api_version, unit.rendered.kind) for name, unit in units.items()}
 
 
 def _is_terragrunt(document: DesiredUnit) -> bool:

@@ -27,7 +27,7 @@ from nyl.engine.removal.dependents import Needs, declared_readers
 from nyl.engine.removal.leaving import find_leaving, recorded_before
 from nyl.engine.removal.removal_checks import check_removals
 from nyl.engine.removal.teardown_reports import Deletions
-from nyl.engine.removal.teardowns import LifecycleWork, kinds_of, lifecycle_work
+from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.removal.twins import record_twins
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.forks import Forks
@@ -209,7 +209,7 @@ def finish_survey(
     prepared = start.own.prepared
     facts = RunFacts.preview(prepared.name, prepared.source, start.snapshot.desired_commit)
     permissions = Permissions(allow_teardown=start.planning)
-    lifecycle = lifecycle_work(invocation.states, facts, permissions, kinds_of(prepared.units))
+    lifecycle = lifecycle_work(invocation.states, facts, permissions, prepared.kinds)
     rules = RunRules(
         drift_repair=prepared.environment.drift_repair,
         reapplied=reapplied,

@@ -115,6 +115,15 @@ def test_every_document_is_recalled_as_it_was_kept(tmp_path: Path) -> None:
     assert StateCache(Cache(tmp_path / "cache.db"), "dev").recall() == STATE
 
 
+@pytest.mark.parametrize("fields", [{"extra": {"later": (1, 2)}}, {"execution_key": 1}], ids=["changed", "invalid"])
+def test_a_state_with_a_document_that_does_not_decode_as_it_was_is_not_kept(tmp_path: Path, fields: dict) -> None:
+    section = Section({"db": "oid"}, {"db": replace(desired("db"), **fields)})
+    cache = Cache(tmp_path / "cache.db")
+    StateCache(cache, "dev").keep(STATE)
+    StateCache(cache, "dev").keep(replace(STATE, desired=section))
+    assert StateCache(cache, "dev").recall() == STATE
+
+
 def test_environments_are_remembered_apart(tmp_path: Path) -> None:
     cache = Cache(tmp_path / "cache.db")
     StateCache(cache, "dev").keep(STATE)
