@@ -145,8 +145,8 @@ class NewerTip:
         if self._error is None:
             return ()
         message = (
-            f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run deletes and replaces "
-            f"no resources in {self._name}: {self._error.diagnostic.message}"
+            f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run removes no unit from "
+            f"{self._name} and applies no plan that deletes or replaces resources: {self._error.diagnostic.message}"
         )
         return (tip_warning(self._name, message),)
 
