@@ -146,11 +146,7 @@ def run_operation(
     if works_locally():
         report = local_report(report)
         received = local_diagnostics(received)
-    if view.is_interactive and view.summary is None and kind in _RESULT_KINDS:
-        from nyl.report.summaries import result_summary
-        from nyl.report.terminal_layout import terminal_chunks
-
-        view = replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
+    view = _with_result_layout(view, kind)
     code = emit(
         report,
         view.form,
@@ -164,6 +160,22 @@ def run_operation(
         is_data=view.is_data,
         is_quiet=view.is_interactive and view.on_terminal is not None,
     )
+    _print_summary(report, kind, view, environ)
+    return code
+
+
+def _with_result_layout(view: View, kind: ReportKind) -> View:
+    """Give a result on a terminal the default layout and summary, unless the command has its own."""
+    if not view.is_interactive or view.summary is not None or kind not in _RESULT_KINDS:
+        return view
+    from nyl.report.summaries import result_summary
+    from nyl.report.terminal_layout import terminal_chunks
+
+    return replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
+
+
+def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
+    """Print the summary below the report on a terminal, or on stderr in a log."""
     if view.is_interactive and view.summary is not None:
         from nyl.report.quiet import quieted
 
@@ -172,7 +184,6 @@ def run_operation(
                 view.write(f"\n{summary}")
     elif view.form is Form.TEXT and kind in _RESULT_KINDS:
         _log_summary(report)
-    return code
 
 
 def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -> Exit:
