@@ -134,7 +134,8 @@ def _operation(report: Report) -> str:
     head = " ".join(part for part in (words, environments) if part)
     details = [f"{line}\n" for line in detail_lines(report)]
     if _succeeded(report):
-        ending = "done"
+        # `state delete --teardown` keeps the state while units are left.
+        ending = "incomplete" if "left" in report.details else "done"
     elif report.details:
         ending = "failed"
     elif report.environments:

@@ -297,6 +297,8 @@ class Dependent(Struct, frozen=True):
     read_error: str = ""
     directory: str | None = None
     """Set if the unit's Terragrunt files, as now declared, name this directory of the leaving unit."""
+    is_retained: bool = False
+    """Whether it is a tombstone in another environment, and declares Retain."""
 
     def __str__(self) -> str:
         if self.unit is None:

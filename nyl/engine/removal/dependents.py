@@ -4,13 +4,14 @@ Consumers leave before their producers, and a consumer that remains stops the te
 tombstones" in the Deletion and holds reference.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from functools import cached_property
 
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
 from nyl.engine.model.references import Dependent, cycle_of, dependents_of
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_names import RecordedNames
@@ -19,18 +20,23 @@ from nyl.engine.prepare.units import is_terraform, uses_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import last_success, may_exist, producers_of
 from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import is_tombstone
 from nyl.git.repository import is_own_url
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.project.units import DEPENDENCY_DIRECTORIES, DeletionPolicy, UnitAddress, qualified_directory
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
-from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.model.snapshot import StateSnapshot, former_names
 
 _SOURCE = "/source"
 
 Needs = Mapping[str, frozenset[str]]
 """Unit -> the units of its environment that it depends on."""
+
+Identify = Callable[[Producer], Producer]
+"""Adds the uid to a producer that has moved to another environment."""
 
 
 class LeavingGraph:
@@ -95,7 +101,8 @@ class ForeignDependents(Struct, dict=True):
                 reason = state.diagnostic.message.rstrip(".")
                 found.append(Dependent(None, name, reason))
             else:
-                found += [Dependent(user, name) for user in self._users(state, unit)]
+                users = self._users(state, unit)
+                found += [Dependent(user, name, is_retained=_is_retained(state.desired.get(user))) for user in users]
         return with_readers(found, self._declared_readers(unit))
 
     def previews(self, unit: str) -> tuple[str, ...]:
@@ -130,8 +137,20 @@ class ForeignDependents(Struct, dict=True):
             # A producer whose state cannot be read may still exist.
             if isinstance(self._fetched.declared.get(used.environment), NylError):
                 found.append(f"{used.environment}/{used.unit}")
-            found += self._recorded_producers(used, commits)
+            found += self._recorded_producers(self.identify(used), commits)
         return tuple(dict.fromkeys(found))
+
+    def identify(self, producer: Producer) -> Producer:
+        """Add the uid to a `dependsOn` entry whose unit has left the environment that the entry names."""
+        if producer.uid is not None:
+            return producer
+        for names in self._names.values():
+            if producer.environment not in names.environment_names or producer.unit in names.state.desired:
+                continue
+            for former in reversed(former_units(names.state)):
+                if former.moved_to is not None and producer.unit in former.names:
+                    return replace(producer, uid=former.unit.uid)
+        return producer
 
     def _recorded_producers(self, used: Producer, commits: Set[str]) -> Iterator[str]:
         """Yield the addresses under which other environments record a producer that they may tear down."""
@@ -144,7 +163,8 @@ class ForeignDependents(Struct, dict=True):
                     yield f"{environment}/{unit}"
 
     def _users(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
-        return _references_to(state, self.environment, unit, names=self._names.get(self.environment))
+        names = self._names.get(self.environment)
+        return _references_to(state, self.environment, unit, names=names, identify=self.identify)
 
     def _declared_readers(self, unit: str) -> Iterator[Dependent]:
         """Yield the declared Terragrunt units of other environments that name the unit's directory."""
@@ -217,17 +237,29 @@ class ForeignDependents(Struct, dict=True):
         return _ProjectStates(snapshots, previews)
 
 
-def recorded_needs(desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> Needs:
+def recorded_needs(
+    desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit], identify: Identify | None = None
+) -> Needs:
     """Return the recorded units that each unit may use, through references, `dependsOn` or their directories."""
+    by_uid = {document.unit.uid: name for name, document in desired.items() if document.unit.uid}
+    known_names = {each for name, document in desired.items() for each in (name, *former_names(document))}
+
+    def local_name(producer: Producer, environment: str) -> str | None:
+        if producer.environment in (None, environment):
+            return producer.unit
+        # A producer may have moved here since. `identify` reads the other states, so it is asked only for a namesake.
+        if identify is not None and producer.unit in known_names:
+            producer = identify(producer)
+        return by_uid.get(producer.uid or "")
+
     needs = {}
     for name, document in desired.items():
-        local = (None, document.unit.environment)
         producers = producers_of(document, observed.get(name))
-        used = {producer.unit for producer in producers if producer.environment in local}
+        used = {local_name(producer, document.unit.environment) for producer in producers}
         directories = _used_directories(document, observed.get(name))
         if directories:
             used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
-        needs[name] = frozenset(need for need in used if need in desired and need != name)
+        needs[name] = frozenset(need for need in used if need and need in desired and need != name)
     return needs
 
 
@@ -246,7 +278,7 @@ def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tu
     return tuple(by_address.values())
 
 
-def ledger_needs(ledger: Ledger) -> Needs:
+def ledger_needs(ledger: Ledger, identify: Identify | None = None) -> Needs:
     """Return `recorded_needs` for a run's latest documents."""
     recorded = ledger.recorded
     observed = {}
@@ -254,12 +286,12 @@ def ledger_needs(ledger: Ledger) -> Needs:
         document = ledger.observed_of(name)
         if document is not None:
             observed[name] = document
-    return recorded_needs(recorded, observed)
+    return recorded_needs(recorded, observed, identify)
 
 
-def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str]) -> Needs:
+def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str], identify: Identify | None = None) -> Needs:
     """Return `ledger_needs`, in which the `declared` producers of a remaining unit replace its recorded ones."""
-    needs = dict(ledger_needs(ledger))
+    needs = dict(ledger_needs(ledger, identify))
     # A leaving unit is not deployed again, so it keeps using the producers that it recorded.
     remaining = needs.keys() - leaving
     for name in declared.keys() & remaining:
@@ -329,10 +361,12 @@ def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> s
     if reader is not None:
         edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
         return f"restore the unit {unit}, or {edit}"
-    if are_local(users):
+    # No reconcile removes a tombstone.
+    tombstone = users[0] if are_local(users) else next((user for user in users if user.is_retained), None)
+    if tombstone is not None:
         return Sentence(
-            f"if {users[0]} no longer needs {unit}, forget it first with ",
-            command("state forget", environment, unit=str(users[0])),
+            f"if {tombstone} no longer needs {unit}, forget it first with ",
+            command("state forget", tombstone.environment or environment, unit=tombstone.unit),
         )
     if any(user.unit is None for user in users):
         return "restore access to the state that could not be read, then run this command again"
@@ -342,6 +376,13 @@ def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> s
         command("reconcile", " -e ".join(consumers)),
         " succeed (add --allow-teardown for removed units); then run this command again",
     )
+
+
+def _is_retained(document: DesiredUnit | None) -> bool:
+    """Return whether a unit is a tombstone that declares Retain. One that a hotfix merely lacks will return."""
+    if document is None or not is_tombstone(document):
+        return False
+    return policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
 
 
 def _may_be_torn_down(document: DesiredUnit | None) -> bool:
@@ -368,6 +409,7 @@ def _references_to(
     producer: StateSnapshot | None = None,
     *,
     names: RecordedNames | None = None,
+    identify: Identify = lambda producer: producer,
 ) -> tuple[str, ...]:
     """Return the units of another environment's state that may use a unit of `environment`.
 
@@ -388,7 +430,7 @@ def _references_to(
                 is_used = (used.environment, used.unit) == (environment, unit)
             else:
                 # The consumer may know the unit by a name that it had before a rename or a move.
-                is_used = unit in names.used_as(used, commits)
+                is_used = unit in names.used_as(identify(used), commits)
             if is_used:
                 found.add(document.unit.name)
     return tuple(sorted(found))

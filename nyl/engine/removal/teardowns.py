@@ -391,7 +391,8 @@ class Teardowns:
             return self.record.decisions
         # A dead run may have started a consumer that is blocked now. Its resources must still protect its producers.
         self.ledger.settle_rest()
-        needs = current_needs(self.ledger, self.work.declared_needs(), leaving)
+        identify = self.work.others.identify if self.work.others else None
+        needs = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
         order = teardown_order(needs)
         self._graph = LeavingGraph(needs, leaving)
         self._protects = self._protected_producers(needs, order, leaving)

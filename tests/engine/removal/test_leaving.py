@@ -28,12 +28,12 @@ def needs(**each: str) -> Mapping[str, frozenset[str]]:
 def test_a_unit_depends_on_what_it_reads_on_what_its_receipt_was_made_from_and_on_what_it_names() -> None:
     spec = {"command": ["./web.sh"], "dependsOn": ["queue", {"unit": "far", "environment": "prod"}]}
     web = desired("web", spec=spec, provenance={"/values/a": provenance("db")})
-    made = receipt(
-        OTHER_KEY, provenance={"/values/b": provenance("cache"), "/values/c": provenance("far", environment="prod")}
-    )
-    documents = {name: desired(name) for name in ("db", "cache", "queue", "far")} | {"web": web}
+    namesake = provenance("far", environment="prod", uid="uid-of-prod")
+    moved_here = provenance("key", environment="prod")
+    made = receipt(OTHER_KEY, provenance={"/values/b": provenance("cache"), "/c": namesake, "/d": moved_here})
+    documents = {name: desired(name) for name in ("db", "cache", "queue", "far", "key")} | {"web": web}
     found = recorded_needs(documents, {"web": observed("web", made)})
-    assert found["web"] == {"db", "cache", "queue"}
+    assert found["web"] == {"db", "cache", "queue", "key"}
 
 
 @pytest.mark.parametrize(

@@ -391,6 +391,9 @@ class OtherEnvironments:
     def producers(self, *_: object) -> tuple[str, ...]:
         return ("prod/net",)
 
+    def identify(self, producer: object) -> object:
+        return producer
+
 
 def test_a_preview_is_only_noted_and_a_remaining_consumer_can_only_be_overridden() -> None:
     estate = left(*map(removable, "abcd"))

@@ -299,3 +299,30 @@ def test_an_abandoned_teardown_is_an_attempt_that_an_operator_can_discard(shop):
     recover(shop, "cdn", "--unchanged")
     revert(shop)
     assert (shop.reconcile().verdicts()["cdn"], shop.ran()) == ("current", [])
+
+
+@pytest.mark.parametrize("destination", ["edge", "core"])
+@pytest.mark.parametrize(
+    "uses",
+    [{"values": {"zone": from_unit("zone", "id", "dev")}}, {"dependsOn": [{"unit": "zone", "environment": "dev"}]}],
+    ids=["reference", "dependsOn"],
+)
+def test_a_tombstone_protects_its_producer_wherever_that_moves(shop, uses, destination):
+    for name in ("edge", "core"):
+        shop.environment(name, unitSelector={"matchLabels": {"in": name}}).initialise(name)
+    declare(declare(shop, "zone"), "cdn", environment="edge", deletionPolicy="Retain", **uses)
+    deploy(shop, "-e", "dev", "-e", "edge")
+    deploy(remove(shop, "cdn"), "-e", "edge")
+    declare(shop, "zone", environment=destination).commit()
+    shop.nyl("state", "move", "-e", destination, "--from-environment", "dev", "--unit", "zone")
+    shop.reconcile("-e", destination)
+
+    deletion = shop.nyl("state", "delete", "-e", destination, "--teardown", exits=2)
+    assert deletion.stdout.startswith(f"state-delete {destination}: incomplete\n")
+    refused = deploy(remove(shop, "zone"), "-e", destination, exits=2)
+    assert "zone" in cloud(shop)
+    assert "nyl state forget -e edge --unit cdn" in refused.stdout
+
+    shop.nyl("state", "forget", "-e", "edge", "--unit", "cdn")
+    shop.reconcile("-e", destination, "--allow-teardown")
+    assert "zone" not in cloud(shop)
