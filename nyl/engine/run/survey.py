@@ -151,7 +151,7 @@ def resolve_environment(
     )
     needs = partial(_declared_needs, prepared, resolver, is_plan=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
-    lifecycle.obey_exclusions(workspace, prepared.environment, lambda: [prepared.source.commit])
+    lifecycle.obey_exclusions(workspace, prepared.environment, partial(_freezing_commits, workspace, prepared, ledger))
     return resolver
 
 
@@ -254,6 +254,14 @@ def _limit_plan(
     if tip is not None:
         warnings += tip.warnings
     return warnings
+
+
+def _freezing_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
+    """Return the commits whose Terragrunt exclusions stop a teardown."""
+    # A rollback's commit predates the unit, so only the checkout shows that it has been frozen.
+    if ledger.rolled_back and workspace.head is not None:
+        return [prepared.source.commit, workspace.head]
+    return [prepared.source.commit]
 
 
 def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:

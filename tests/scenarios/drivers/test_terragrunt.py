@@ -170,6 +170,22 @@ def test_a_freeze_after_the_deployment_stops_a_teardown(world):
     assert values(world, "db") == [":a"]
 
 
+def test_a_freeze_in_the_checkout_stops_the_teardown_of_a_rollback(world):
+    deployed(world, net=stack("a"))
+    world.git("tag", "before")
+    declare(world, "dev/db", stack("a")).commit()
+    world.reconcile()
+    rollback = ("reconcile", "-e", "dev", "--source", "before", "--allow-teardown")
+
+    world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude("true"))).commit()
+    for _ in range(2):
+        assert "NYL-UNIT-HELD" in world.report(*rollback, exits=2).codes
+
+    world.write("dev/db/terragrunt.hcl", stack("a")).commit()
+    world.nyl(*rollback)
+    assert values(world, "db") == []
+
+
 def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(world):
     deployed(world, db=stack("a", blocks=exclude("true", "destroy")))
 
