@@ -6,11 +6,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, TypeVar
 
-from tests.support.servers.argocd import ARGO, DIRECTORY, PORT
+from tests.support.servers.argocd import ARGO, DIRECTORY, PORT, REFRESH
 from tests.support.servers.kube_api import CERTIFICATE, KubeApi
 from tests.support.servers.workloads import GROUPS, now, settle
 
-_REFRESH = "argocd.argoproj.io/refresh"
 _PATIENCE_SECONDS = 200
 _T = TypeVar("_T")
 
@@ -44,9 +43,9 @@ class ArgoCD:
     def refresh(self, *names: str) -> None:
         """Make Applications read the head of their branch, which Argo CD otherwise caches for three minutes."""
         for name in names:
-            self.annotate(name, _REFRESH, "normal")
+            self.annotate(name, REFRESH, "normal")
         for name in names:
-            self.until(lambda name=name: _REFRESH not in str((self.application(name) or {}).get("metadata")), name)
+            self.until(lambda name=name: not _awaits_refresh(self.application(name)), name)
 
     def confirm_deletion(self, name: str) -> None:
         self.annotate(name, "argocd.argoproj.io/deletion-approved", now())
@@ -87,6 +86,10 @@ class ArgoCD:
         for resource in GROUPS.keys() - {"jobs"}:
             for item in self.api.get(f"{GROUPS[resource]}/namespaces/{namespace}/{resource}")["items"]:
                 yield f"{namespace}/{resource}/{item['metadata']['name']}", item
+
+
+def _awaits_refresh(application: Any) -> bool:
+    return application is not None and REFRESH in application["metadata"].get("annotations", {})
 
 
 def _state(application: Any) -> tuple[str, str] | None:

@@ -24,6 +24,7 @@ from tests.support.servers.workloads import now, run_workloads
 from tests.support.tools import tool
 
 ARGO = "/apis/argoproj.io/v1alpha1/namespaces/argocd"
+REFRESH = "argocd.argoproj.io/refresh"
 DIRECTORY, PORT = "NYL_TEST_ARGOCD", "NYL_TEST_ARGOCD_PORT"
 """The variables that give the command the directory with the servers' logs, and the API server's port."""
 
@@ -77,7 +78,7 @@ def _argocd(directory: Path) -> Iterator[KubeApi]:
             variables = environ | {"ARGOCD_BINARY_NAME": name}
             stack.enter_context(running([argocd, *flags.split()], directory / f"{name}.log", variables))
         run_workloads(api)
-        threading.Thread(target=_hurry_deletions, args=(api,), daemon=True).start()
+        threading.Thread(target=_hurry_applications, args=(api,), daemon=True).start()
         _wait_for_port(8081, directory)
         yield api
 
@@ -105,13 +106,16 @@ def _install(api: KubeApi) -> None:
     api.request("POST", f"{ARGO}/appprojects", project | {"spec": everything})
 
 
-def _hurry_deletions(api: KubeApi) -> None:
-    """Touch Applications that are being deleted. Argo CD can otherwise miss a step until its next two-minute resync."""
+def _hurry_applications(api: KubeApi) -> None:
+    """Touch Applications that are being deleted or await a refresh, because Argo CD can miss an update.
+
+    It writes the results of its own patches to its cache, where they can replace a newer version.
+    """
     with suppress(OSError, HTTPException):  # The server has stopped.
         while True:
             time.sleep(2)
             for metadata in (item["metadata"] for item in api.get(f"{ARGO}/applications")["items"]):
-                if "deletionTimestamp" in metadata:
+                if "deletionTimestamp" in metadata or REFRESH in metadata.get("annotations", {}):
                     touched = {"metadata": {"annotations": {"touched": now()}}}
                     api.request("PATCH", f"{ARGO}/applications/{metadata['name']}", touched)
 
