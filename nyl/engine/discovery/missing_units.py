@@ -16,7 +16,7 @@ from nyl.project.loading.discovery import Project
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES
 from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
-from nyl.units.terraform.analysis.terragrunt.exclusions import is_always_excluded
+from nyl.units.terraform.analysis.terragrunt.exclusions import needs_no_unit
 from nyl.units.terraform.discovery import source_files
 
 _FIX = Sentence("run ", command("discover", write=True), ", delete the directory, or add it to .terragrunt-excludes")
@@ -38,7 +38,7 @@ def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTr
         with suppress(NylError):  # validation reports a path outside the repository
             missing.difference_update(unit.directory for unit in existing_units(project, tree))
     for directory in sorted(missing):
-        if not is_always_excluded(tree, directory):
+        if not needs_no_unit(tree, directory):
             message = f"nyl does not deploy the Terragrunt directory {directory or '.'}, because it has no unit."
             yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(configs[directory]))
 

@@ -105,7 +105,7 @@ class TerragruntRoot(RootModule):
         ):
             yield AdoptionProblem("The unit needs `values` from a Terragrunt stack file.", "delete the unit", True)
         if config.blocks("exclude") and find_exclusion(config):
-            problem = "The unit fails whenever the condition of its `exclude` block is true."
+            problem = "The unit does not run while the condition of its `exclude` block is true."
             yield AdoptionProblem(problem, "check that it should be deployed")
         if config.setting("skip"):
             problem = "`skip` may leave the unit out of `terragrunt run --all`."

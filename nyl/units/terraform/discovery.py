@@ -39,7 +39,7 @@ from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import version_files
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, HclBlock
 from nyl.units.terraform.analysis.terragrunt import directories as terragrunt
-from nyl.units.terraform.analysis.terragrunt.exclusions import is_always_excluded
+from nyl.units.terraform.analysis.terragrunt.exclusions import needs_no_unit
 from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
 from nyl.units.terraform.inputs import unit_schema
@@ -114,7 +114,7 @@ def classify_modules(tree: SourceTree) -> dict[str, Role]:
         return Role.TERRAGRUNT if uses_terragrunt and not module.syntax_errors else Role.ROOT
 
     roles = {module.directory: role(module) for module in modules}
-    roles |= {unit: Role.EXCLUDED if is_always_excluded(tree, unit) else Role.TERRAGRUNT_UNIT for unit in units}
+    roles |= {unit: Role.EXCLUDED if needs_no_unit(tree, unit) else Role.TERRAGRUNT_UNIT for unit in units}
     return dict(sorted(roles.items()))
 
 

@@ -168,6 +168,12 @@ def test_validate_names_the_directories_that_terragrunt_would_deploy_without_a_u
     assert "dev/cache" in warning["message"]
 
 
+def test_an_excluded_directory_needs_a_unit_if_it_excludes_its_dependencies(world):
+    world.write("dev/app/terragrunt.hcl", 'exclude {\nif = true\nactions = ["all"]\nexclude_dependencies = true\n}')
+    assert world.report("validate").codes == {"NYL-UNIT-MISSING"}
+    assert world.write(".terragrunt-excludes", "dev/app\n").report("validate").codes == set()
+
+
 def test_validate_names_an_included_sibling_and_a_directory_that_a_variable_may_exclude(world):
     world.write("dev/maybe/terragrunt.hcl", 'exclude {\nif = get_env("DEPLOY", "no") == "no"\nactions = ["all"]\n}')
     for directory in ("dev/base", "templates/base"):

@@ -33,11 +33,17 @@ def listed_exclusion(tree: SourceTree, directory: str) -> Exclusion | None:
     return Exclusion(f"the entry at {location}") if location else None
 
 
-def is_always_excluded(tree: SourceTree, directory: str) -> bool:
-    """Return whether `run --all apply` skips a directory whatever `get_env` returns. Features have their defaults."""
+def needs_no_unit(tree: SourceTree, directory: str) -> bool:
+    """Return whether `run --all apply` skips a directory, and no other because of it.
+
+    That must hold whatever `get_env` returns. Features have their defaults.
+    """
     config = TerragruntConfig(tree, directory, lambda name, default: default if name == "TG_FEATURE" else ANY)
     exclusion = find_exclusion(config)
-    return exclusion is not None and exclusion.is_certain
+    if exclusion is None or not exclusion.is_certain:
+        return False
+    # Only a unit's own block holds its dependencies, which nyl would otherwise apply.
+    return not exclusion.includes_dependencies or listed_exclusion(tree, directory) is not None
 
 
 def _block_exclusion(config: TerragruntConfig, command: str) -> Exclusion | None:
