@@ -1,24 +1,43 @@
 """The adapters of released functions return what those functions did."""
 
+import json
+
 import pytest
 
+from nyl.cli.action.inputs import ActionInputs, Operation
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.exits import Exit
+from nyl.core.tool_result import ToolResult
+from nyl.engine.commands.driver_plans import plannable_execution
 from nyl.engine.commands.pre_push import CheckedProject
+from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.references import Edge, UnitGraph
-from nyl.engine.model.results import Action
-from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.model.requests import ReconcileRequest, Selection, SourceChoice
+from nyl.engine.model.results import Action, Result
+from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
+from nyl.engine.resolution.producers import ProducerReceipt
+from nyl.engine.rules.approvals import Approvals, Approver, ApproverIdentity
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import mark_retained
+from nyl.engine.run.survey import survey_environment
+from nyl.git.worktree.scans import Scan, Stamp
 from nyl.project.config import Hooks, ProjectConfig
+from nyl.project.units import UnitAddress
 from nyl.report.markdown.outcomes import Outcome
+from nyl.state.model.documents import InputRecord
 from nyl.units.outcomes import Failed, FailureCategory, ResourceAction, ResourceChange
+from nyl.units.terraform.analysis.evaluation import Scope
+from nyl.units.terraform.analysis.file_reads import FileReads
 from tests.compatibility.test_signatures import released
 from tests.engine import builders
 from tests.engine.projects import initialised, workspace
+from tests.github.events import pull_request, variables
 from tests.report.builders import section, unit
+from tests.support.servers.github_server import TOKEN, serve_github
+from tests.units import building
+from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 pytestmark = pytest.mark.filterwarnings("ignore:nyl.* has moved to:DeprecationWarning")
 
@@ -83,3 +102,114 @@ def test_the_plan_of_a_push_is_printed(world, capfd):
 
     assert show_plan(Surroundings(world.environ, world.root, SystemClock()), world.root, checked) is Exit.OK
     assert "db" in capfd.readouterr().err
+
+
+def test_each_change_is_planned_with_an_open_executor(world):
+    plan_in_slots = released("nyl.engine.run.driver_plans", "plan_in_slots")
+    initialised(world.environment("dev").unit("db", plan=["echo", "create db"]))
+    invocation = open_invocation(workspace(world), Selection(("dev",)), SourceChoice())
+    survey = survey_environment(invocation, invocation.prepare("dev"), evaluates_fingerprints=False)
+    change = plannable_execution(survey, survey.prepared.units["db"], survey.resolutions["db"])
+    recorded = RecordedUnits(invocation.workspace, "dev", invocation.workspace.repository)
+
+    with open_executor(invocation, recorded) as executor:
+        outcomes = plan_in_slots(executor, {"db": change})
+
+    assert "create db" in outcomes["db"].text
+
+
+def test_a_reconcile_takes_its_selection_and_approvals_as_separate_arguments(world):
+    reconcile_run = released("nyl.engine.commands.reconcile", "ReconcileRun")
+    initialised(world.environment("dev").unit("db", approval="manual").unit("web"))
+    request = ReconcileRequest(Selection(("dev",)))
+    invocation = open_invocation(workspace(world), request.selection, SourceChoice())
+    alice = Approver(("alice",), "local", ApproverIdentity.LOCAL)
+    options = {"only": frozenset({"db"}), "approvals": Approvals({"db": None}), "approver": alice}
+
+    reconcile_run(invocation, request, invocation.prepare("dev"), preceding={}, **options).report()
+
+    assert world.ran() == ["db"]
+
+
+def test_a_comment_is_created_only_with_create_and_otherwise_updated(tmp_path):
+    comment = released("nyl.cli.action.commenting", "comment")
+    inputs = ActionInputs(Operation.PLAN, token=TOKEN)
+    event = tmp_path / "event.json"
+    event.write_text(json.dumps({"pull_request": pull_request()}))
+
+    with serve_github() as server:
+        environ = variables("pull_request", GITHUB_API_URL=server.address, GITHUB_EVENT_PATH=str(event))
+        around = Surroundings(environ, tmp_path, SystemClock())
+        comment(inputs, "# First", around, create=False)
+        assert server.comments == []
+        comment(inputs, "# Second", around)
+        assert "# Second" in server.comments[0].body
+        comment(inputs, "# Third", around, create=False)
+        assert "# Third" in server.comments[0].body
+
+
+def test_a_failed_builder_may_have_pushed_its_image():
+    builder_failure = released("nyl.units.images.builder", "builder_failure")
+    image = building.unit({})
+
+    assert builder_failure("buildah", ToolResult(1), image).started
+    assert builder_failure("buildah", ToolResult(0), image) is None
+
+
+def test_an_unpinned_remote_module_gets_a_warning():
+    module_warnings = released("nyl.units.terraform.analysis.input_warnings", "module_warnings")
+    reads = FileReads(tree_of({"app/main.tf": 'module "vpc" { source = "acme/vpc/aws" }'}), "app", "tofu")
+    scope = Scope(reads.module("app"), lambda name, default: default, "default", reads)
+
+    (warning,) = module_warnings([scope], {})
+
+    assert warning.message.endswith("an unpinned remote module changes: vpc.")
+
+
+def test_only_a_held_unit_with_pending_work_gets_a_warning():
+    held_warning = released("nyl.engine.held_verdicts", "held_warning")
+    pending = "its inputs changed"
+
+    assert held_warning("dev", unit("db", Result.HELD, detail=pending)).message == f"unit db of dev is held: {pending}"
+    assert held_warning("dev", unit("db", Result.HELD)) is None
+    assert held_warning("dev", unit("db", Result.BLOCKED, detail=pending)) is None
+
+
+def test_a_receipt_is_unavailable_to_a_consumer_that_requires_a_missing_attestation():
+    require_attestations = released("nyl.engine.resolve.attested", "require_attestations")
+    db = builders.unit("db", outputs={"host": "string"}, attestations=[{"name": "qa"}])
+    host = {"fromUnit": {"unit": "db", "output": "host", "attestations": ["qa"]}}
+    app = builders.check(db, builders.unit("app", values={"host": host}))["app"]
+    producer = ProducerReceipt(builders.receipt(), builders.provenance(), lambda unit, name: {})
+
+    unavailable = require_attestations("dev", app, UnitAddress("db"), producer)
+
+    assert "qa" in unavailable.reason
+
+
+def test_the_ownership_set_has_the_kind_of_each_unit():
+    kinds_of = released("nyl.engine.deletion.teardowns", "kinds_of")
+
+    assert kinds_of(builders.check(builders.unit("db"))) == {"db": (builders.API, "Command")}
+
+
+def test_a_packed_scan_is_restored():
+    unpack_scan = released("nyl.git.worktree.scans", "unpack_scan")
+    scan = Scan({"main.tf": Stamp(0o100644, size=3)}, {"main.tf": b"\x00\xff"})
+
+    unpacked = unpack_scan(scan.packed())
+
+    assert unpacked == scan
+    assert unpacked.stamps["main.tf"].size == 3
+
+
+def test_the_own_inputs_of_a_blocked_unit_are_compared_with_its_receipt():
+    explain_own_inputs = released("nyl.engine.resolve.explanation", "explain_own_inputs")
+    estate = builders.Estate(builders.unit("app", values={"size": 1}))
+    estate.run()
+    app = estate.declare(builders.unit("app", values={"size": 2})).units["app"]
+
+    explanation = explain_own_inputs(app, InputRecord(), estate.ledger(), {}, has_fingerprint=True)
+
+    assert explanation.fields == ("~/values/size",)
+    assert "fingerprint" in explanation.other[0]
