@@ -45,6 +45,23 @@ def test_a_dry_run_and_a_cancelled_run_write_nothing(pending):
     assert pending.refs() == refs
 
 
+def test_the_report_has_the_new_record_and_the_previous_one(pending):
+    report = promote(workspace(pending), PromoteRequest(PATH, dry_run=True))
+    assert report.details["record"]["sourceCommit"] == pending.git("rev-parse", "HEAD")
+    assert report.environments[0].details["previous"] == pipeline.record(pending)
+
+
+def test_the_commit_message_of_a_promotion_names_its_source_commit(pending):
+    commit = pending.git("rev-parse", "HEAD")
+    promoted(pending)
+    assert f'sourceCommit: "{commit}"' in pending.message("desired", "staging")
+
+
+def test_a_newer_version_does_not_warn_that_scripts_run_again(pending):
+    reconciled(pending, "staging")
+    assert promoted(pending, dry_run=True) == "would-promote"
+
+
 def test_a_failure_after_the_promotion_is_a_warning_and_is_planned_only_by_name(pending):
     pending.nyl("attest", "-e", "dev", "--name", "qa", "--result", "fail")
     refusal(lambda: assumed(pending), Code.PROMOTE_NO_EVIDENCE)
@@ -207,6 +224,15 @@ def test_a_rollback_is_refused_if_a_unit_could_not_read_its_producer_unless_that
     assert "nyl hold -e staging --unit app" in promoted(world, **rollback)
     world.nyl("hold", "-e", "staging", "--unit", "app", "--reason", "outage")
     assert promoted(world, **rollback) == "would-promote"
+
+
+def test_a_rollback_does_not_need_the_producer_of_a_forward_only_unit(tmp_path):
+    world = copied(tmp_path, _shared)
+    world.unit("app", labels={"in": "each"}, forwardOnly=True).commit()
+    reconciled(world)
+    promoted(world)
+    reconciled(world, "staging")
+    assert promoted(world, revision="HEAD~2", reason="outage", dry_run=True) == "would-promote"
 
 
 def test_only_a_rollback_of_the_source_commit_is_checked_against_the_producers(tmp_path):

@@ -1,12 +1,15 @@
 """Promotions into a target with several paths, and in repositories with an unusual default branch."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from nyl.core.codes import Code
 from nyl.engine.model.requests import PromotionChoice, Selection
 from nyl.engine.promotion.decision import PromoteRequest
-from nyl.engine.promotion.promote import assume_promotion, promote
+from nyl.engine.promotion.promote import _commit_id, _required_types, assume_promotion, promote
 from tests.engine.projects import reconciled, refusal, workspace
+from tests.support.kubernetes.project import PROJECT, RELEASE, TARGET
 from tests.support.worlds import pipeline
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
@@ -57,6 +60,44 @@ def test_each_value_is_checked_only_when_its_own_path_is_promoted(pending):
     pending.unit("deploy", labels=IN_STAGING, values=own).unit("waits", labels=IN_STAGING, values=waiting).commit()
     assert errors(pending) == []
     assert "--reason" not in str(assume_promotion(workspace(pending), PromotionChoice("other"), STAGING).command)
+
+
+def test_a_promoted_value_must_have_the_type_of_its_release_input(pending):
+    inputs = "spec: {inputs: {replicas: {type: integer}}}\n---\n"
+    binding = "  releaseInputs: {platform/web: {replicas: {fromPromotion: {value: image}}}}\n"
+    publication = resource("units.gitops.nyl/v1", "KubernetesPublication", "kubernetes", {"target": "prod"}, IN_STAGING)
+    files = {
+        **PROJECT,
+        "repository.yaml": resource("gitops.nyl/v1", "GitRepository", "deploy", {"repoURL": pending.origin.as_uri()}),
+        "target.yaml": TARGET + binding,
+        "applications/platform/web.yaml": RELEASE.replace("---\n", inputs),
+        "kubernetes.yaml": publication,
+    }
+    for path, text in files.items():
+        pending.write(path, text)
+    staging(pending).commit()
+    (error,) = promote(workspace(pending), PromoteRequest(PATH, dry_run=True)).all_diagnostics
+    assert 'must be an integer, not "app:v2"' in error.message
+
+
+def test_a_field_with_a_boolean_schema_accepts_any_promoted_value():
+    schema = {"properties": {"anything": True, "settings": {"type": "object"}}}
+    unit = SimpleNamespace(name="app", driver=SimpleNamespace(schema=lambda: schema))
+    types = _required_types(SimpleNamespace(rendered=SimpleNamespace(expansions={})), unit)
+    assert "/anything" not in types
+    assert types["/settings"] == "object"
+
+
+def test_an_unreachable_source_of_a_unit_does_not_make_the_promotion_invalid(pending):
+    source = {"repository": {"repoURL": (pending.tmp / "gone.git").as_uri()}, "revision": "main", "path": "app"}
+    staging(pending).write("db.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "db", {"source": source}, IN_STAGING))
+    pending.commit()
+    assert errors(pending) == [Code.REMOTE_UNAVAILABLE]
+
+
+def test_a_commit_id_is_not_taken_for_missing_if_the_remote_is_unreachable(world):
+    world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
+    refusal(lambda: _commit_id(workspace(world), "f" * 40), Code.REMOTE_UNAVAILABLE)
 
 
 def test_a_plan_of_a_named_state_does_not_waive_an_invalid_path(pending):
