@@ -201,6 +201,14 @@ def test_an_outdated_checkout_does_not_restore_a_retain(world: World) -> None:
     assert world.reconcile("--allow-teardown").verdicts()["db"] == "removed"
 
 
+def test_a_removal_needs_no_commit_in_the_checkout(world: World) -> None:
+    start(db(world), source={"revision": "main"})
+    world.reconcile()
+    world.remove(FILE).commit()
+    world.git("checkout", "-q", "--orphan", "unborn")
+    assert world.plan().verdicts()["db"] == "teardown"
+
+
 @pytest.mark.parametrize("is_added_on_the_branch", [False, True])
 def test_a_removal_on_the_diverged_side_tears_the_unit_down(world: World, is_added_on_the_branch: bool) -> None:
     base = start(world if is_added_on_the_branch else db(world), allowUnprotectedSource=True)

@@ -24,7 +24,7 @@ from nyl.state.model.documents import Attempts, DesiredUnit, EnvironmentRecord, 
 from tests.engine import builders
 from tests.engine.builders import COMMAND, HOLD, Estate, desired, environment, observed, receipt, snapshot
 from tests.engine.projects import refusal, workspace
-from tests.engine.rules.tables import OMISSION, table, with_spec
+from tests.engine.rules.tables import OMISSION, REQUESTED, table, with_spec
 from tests.support.worlds import declarations
 from tests.support.worlds.world import World
 
@@ -96,6 +96,13 @@ def change_path(world: World, path: str, content: str | bytes | Link | Submodule
         world.write(path, content)
 
 
+@pytest.fixture
+def offline(world: World) -> World:
+    """A project whose remote is unreachable."""
+    world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
+    return world
+
+
 def recorded(source_commit: str, **fields: Any) -> DesiredUnit:
     return with_spec(desired(source_commit=source_commit, **fields), teardown=["true"])
 
@@ -126,6 +133,7 @@ def policy(
         "disabled beside a mistyped copy": ([DB, {**DISABLED, OLD: mistyped(unit())}], TEARDOWN),
         "disabled beside a mistyped group": ([DB, {**DISABLED, "eu.yaml": mistyped(group())}], "eu.yaml"),
         "deselected beside a mistyped group": ([DB, {FILE: unit(tier="b"), "eu.yaml": mistyped(group())}], TEARDOWN),
+        "deselected beside a broken document": ([DB, {FILE: unit(tier="b") + "---\na: [\n"}], TEARDOWN),
         "deselected in another file": ([DB, {**REMOVED, OLD: unit(tier="b")}], TEARDOWN),
         "encrypted beside a deselected namesake": ([DB, {FILE: ENCRYPTED, OLD: unit(tier="b")}], FILE),
         "disabled beside an encrypted file": ([DB, {FILE: ENCRYPTED, OLD: unit(enabled=False)}], TEARDOWN),
@@ -213,6 +221,11 @@ def test_files_that_follow_the_removal_are_only_compared_with_a_deployed_commit(
     assert policy(alone, recorded(first), deployed) == TEARDOWN
 
 
+def test_a_removal_fetches_nothing_if_no_commit_was_deployed(offline: World) -> None:
+    first, *_ = commit(offline, DB, REMOVED, {"db.yaml": ENCRYPTED})
+    assert policy(offline, recorded(first), None) == TEARDOWN
+
+
 @table(
     "change, expected",
     {
@@ -268,6 +281,12 @@ OLD_KEPT = {OLD: unit("old", deletionPolicy="Retain")}
         "restored, then encrypted": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: ENCRYPTED}], OLD),
         "retained only before the rename": (OLD_KEPT, {OLD: None}, [REMOVED], TEARDOWN),
         "reused by another unit": ({}, OLD_KEPT, [REMOVED], TEARDOWN),
+        "reused by a unit that was renamed since": (
+            OLD_KEPT,
+            {OLD: unit("store", movedFrom="old", deletionPolicy="Retain")},
+            [REMOVED],
+            TEARDOWN,
+        ),
     },
 )
 def test_the_declaration_that_a_reverted_rename_restores_counts(
@@ -395,12 +414,35 @@ def test_a_spared_unit_is_torn_down_with_its_environment_if_no_branch_retains_it
     assert kinds.policies == {"uid-db": TEARDOWN}
 
 
-def test_an_unreachable_remote_stops_the_teardown_of_an_environment(world: World) -> None:
-    (first,) = commit(world, DB)
-    world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
+def test_an_unreachable_remote_stops_the_teardown_of_an_environment(offline: World) -> None:
+    (first,) = commit(offline, DB)
     kinds = RecordedKinds(lambda _: COMMAND)
     ledger = ledger_of(recorded(first), first)
-    refusal(lambda: check_decommission(workspace(world), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
+    refusal(lambda: check_decommission(workspace(offline), DEV, ledger, kinds), Code.REMOTE_UNAVAILABLE)
+
+
+@table(
+    "document",
+    {
+        "it has no teardown": desired(),
+        "its teardown was requested": recorded(MISSING, lifecycle=LifecycleState.DELETING, deletion=REQUESTED),
+    },
+)
+def test_the_remote_is_not_needed_if_no_policy_can_keep_a_unit(offline: World, document: DesiredUnit) -> None:
+    (first,) = commit(offline, DB)
+    kinds = RecordedKinds(lambda _: COMMAND)
+    check_decommission(workspace(offline), DEV, ledger_of(document, first), kinds)
+    assert kinds.policies == {}
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_tearing_down_a_target_fetches_nothing_if_no_commit_was_deployed(offline: World, is_promoted: bool) -> None:
+    (first,) = commit(offline, KEPT)
+    staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
+    ledger = ledger_of(recorded(first), None, promotions={"path": Promoted(first)} if is_promoted else {})
+    kinds = RecordedKinds(lambda _: COMMAND)
+    check_decommission(workspace(offline), staging, ledger, kinds)
+    assert kinds.policies == {"uid-db": RETAIN}
 
 
 @pytest.mark.parametrize(("is_unprotected", "expected"), [(False, RETAIN), (True, TEARDOWN)])
@@ -434,6 +476,13 @@ def test_the_commits_that_can_exclude_a_teardown(
     branches: Branches, setting: Mapping[str, Any], expected: Sequence[str]
 ) -> None:
     assert current_commits(*branches.setting(**setting)) == [branches.commits[name] for name in expected]
+
+
+def test_only_the_deployed_commit_is_current_without_a_promotion_and_a_checked_out_commit(alone: World) -> None:
+    (first,) = commit(alone, DB)
+    alone.git("checkout", "-q", "--orphan", "unborn")
+    staging = replace(DEV, source=EnvironmentSource(**PROMOTED))
+    assert current_commits(workspace(alone), staging, ledger_of(recorded(first), first)) == [first]
 
 
 # Units that a source commit merely lacks
@@ -506,6 +555,11 @@ def test_a_hotfix_does_not_spare_a_unit_that_is_held_retained_or_never_ran(fork:
     never_ran = ledger_of(replace(document, attempts=Attempts()), fork.added, observed())
     for ledger in (held, retained, never_ran):
         assert (fork.check(ledger, fork.hotfix), ledger.desired) == (0, {})
+
+
+def test_a_hotfix_does_not_spare_a_unit_whose_teardown_was_requested(fork: Fork) -> None:
+    ledger = ledger_of(recorded(fork.added, lifecycle=LifecycleState.DELETING, deletion=REQUESTED), fork.added)
+    assert (fork.check(ledger, fork.hotfix), ledger.desired) == (0, {})
 
 
 def test_an_owned_unit_is_spared_since_the_deployed_commit_and_a_deleting_one_since_its_own(fork: Fork) -> None:
