@@ -153,11 +153,9 @@ class RemovalEvidence:
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search follows renames, so it also finds declarations under other names.
-            if declaration.name != name:
-                continue
-            # A name that the recorded commit also declares belongs to another unit.
-            if self._recorded_declaration(replace(document, unit=former)) is not None:
+            # The search follows renames. A name that the recorded commit declares has not been restored by a revert.
+            namesakes = (replace(document, unit=replace(former, name=each)) for each in (name, declaration.name))
+            if any(self._recorded_declaration(each) is not None for each in namesakes):
                 continue
             # A Retain from before the rename may have been removed on purpose since.
             precedes_rename = self._history.merge_base(document.source_commit, commit) == commit

@@ -279,6 +279,12 @@ OLD_KEPT = {OLD: unit("old", deletionPolicy="Retain")}
         "restored with Retain": ({}, {}, [{**REMOVED, **OLD_KEPT}, {OLD: None}], RETAIN),
         "restored without Retain": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: None}], TEARDOWN),
         "restored, then encrypted": ({}, {}, [{**REMOVED, OLD: unit("old")}, {OLD: ENCRYPTED}], OLD),
+        "restored with Retain, then renamed again": (
+            {},
+            {},
+            [{**REMOVED, **OLD_KEPT}, {OLD: unit("store", movedFrom="old", deletionPolicy="Retain")}, {OLD: None}],
+            RETAIN,
+        ),
         "retained only before the rename": (OLD_KEPT, {OLD: None}, [REMOVED], TEARDOWN),
         "reused by another unit": ({}, OLD_KEPT, [REMOVED], TEARDOWN),
         "reused by a unit that was renamed since": (
