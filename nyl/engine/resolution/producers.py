@@ -25,12 +25,13 @@ from nyl.engine.model.stops import Awaited
 from nyl.engine.prepare.environment import RenderedEnvironment
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.recorded_names import RecordedNames
+from nyl.engine.prepare.recorded_units import as_checked
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, stored_artifact
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.attempts import has_attempt
-from nyl.engine.rules.attestations import Dependencies, upstream_runs
+from nyl.engine.rules.attestations import Dependencies, may_verify, upstream_runs
 from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.lifecycle import abandon_command, is_in_progress, is_permitted, without_teardown_condition
 from nyl.git.history import fetch_merge_base, search_history
@@ -62,6 +63,17 @@ class ProducerReceipt(Struct, frozen=True):
     """The attestations that the stored unit declares, if it belongs to another environment."""
     upstream_runs: Mapping[str, str] = {}
     """The runs that last executed it and its dependencies, if it belongs to another environment."""
+    verifiable: bool = True
+    """False if `nyl verify` does not repeat its tests."""
+    needs_approval: bool = False
+    """Whether `--reapply` needs an approval to repeat its tests."""
+
+    def with_retest_facts(self, unit: CheckedUnit) -> "ProducerReceipt":
+        """Add how the producer's tests can be repeated, for the warning of a consumer that waits for them."""
+        if not unit.rendered.attestations:
+            return self
+        verifiable = may_verify(unit.rendered.kind, unit.rendered.spec)
+        return replace(self, verifiable=verifiable, needs_approval=needs_approval_to_rerun(unit))
 
     def value(self, reference: Reference) -> Any:
         """Return a reference's value. Raises NYL-VALUE-UNRESOLVED if the receipt does not contain it."""
@@ -320,6 +332,11 @@ class ForeignProducers(Struct, dict=True):
             state.attestations.get(stored),
         )
         if isinstance(producer, ProducerReceipt):
+            if document is not None and producer.declared:
+                workspace = self.states.workspace
+                with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
+                    if driver := workspace.recorded_driver(document.unit):
+                        producer = producer.with_retest_facts(as_checked(document, driver, workspace))
             return replace(producer, upstream_runs=upstream_runs(state, stored))
         if document is None:
             return producer

@@ -674,7 +674,8 @@ class Resolver:
         # A held unit counts as readable, but may never have run.
         if receipt is None or provenance is None:
             return _unreadable(name, resolution.decision)
-        return ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
+        producer = ProducerReceipt(receipt, provenance, self.ledger.artifact, self.ledger.attestations.of(name))
+        return producer.with_retest_facts(self._units[name])
 
 
 def _unreadable(name: str, decision: Decision) -> Unavailable:
@@ -761,6 +762,7 @@ def _require_attestations(
     unmet = [report for report in reports if report.status is not AttestationStatus.PASS]
     if not unmet:
         return producer
+    unmet = [replace(each, verifiable=producer.verifiable, needs_approval=producer.needs_approval) for each in unmet]
     warnings = tuple(_unmet_warning(environment, consumer, address, report, in_preview=in_preview) for report in unmet)
     return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), warnings)
 

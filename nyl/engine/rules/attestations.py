@@ -268,12 +268,8 @@ def describe_unmet(report: AttestationReport, producer: UnitAddress) -> str:
 
 def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: str) -> str:
     """Return how to record a pass that a consumer in `environment` requires."""
-    option = f"-e {producer.environment or environment}"
     repair = f"fix {producer} and " if report.status is AttestationStatus.FAIL else ""
-    if report.external:
-        attest = f"nyl attest {option} --unit {producer.unit} --name {report.name} --result pass"
-        return f"{repair}record a pass with `{attest}`"
-    retest = driver_retest_commands(producer.environment or environment, producer.unit)
+    retest = retest_step(producer.environment or environment, producer.unit, report)
     return Sentence(f"{repair}record a pass with ", retest)
 
 

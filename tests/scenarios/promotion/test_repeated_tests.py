@@ -74,6 +74,21 @@ def test_any_other_outdated_pass_gets_a_warning_with_a_fix(world: World, smoke) 
     assert world.ran() == ["db", "smoke"]
 
 
+@pytest.mark.parametrize("environment", ["dev", "edge"])
+def test_a_unit_that_waits_for_a_test_names_the_command_that_repeats_it(world: World, environment) -> None:
+    service(world, idempotent=False).environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
+    world.unit(
+        "gate", labels={"in": environment}, dependsOn=[{"unit": "smoke", "environment": "dev", "evidence": "attested"}]
+    )
+    world.initialise("dev", "edge").reconcile("-e", "dev")
+    declare_database(world, "large").commit()
+    run = world.reconcile("-e", "dev", "-e", "edge", exits=2)
+    (fix,) = (each["fix"] for each in run.diagnostics if each["unit"] == "gate")
+    assert fix.startswith(
+        "record a pass with `nyl reconcile -e dev --unit smoke --reapply --reason TEXT --approve smoke`"
+    )
+
+
 def test_a_failed_test_fails_every_run_until_a_distant_fix_passes(world: World) -> None:
     service(world, "broken").write("nyl.toml", STRICT).initialise()
     assert world.reconcile(exits=3).environment()["units"]["smoke"]["attestations"]["works"]["result"] == "fail"
