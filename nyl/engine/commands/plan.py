@@ -52,6 +52,7 @@ from nyl.engine.removal.teardown_warnings import (
     request_warnings,
     waiting_warnings,
     with_rename_fixes,
+    without_refused,
 )
 from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
@@ -62,7 +63,14 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
-from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, unknown_units
+from nyl.engine.rules.teardown import (
+    Permissions,
+    TeardownIntent,
+    owned_kinds,
+    queued_deletions,
+    rejected_teardowns,
+    unknown_units,
+)
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.project.resources import Enforcement, Environment
@@ -445,6 +453,8 @@ def _preview(
     waits = tuple(warning for warning in waiting_warnings(name, deletions, request) if warning.unit not in in_turn)
     plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
     units = tuple(plans.shown(row) for row in units)
+    denied = [row.unit for row in units if any(result.fails(Enforcement.DENY) for result in row.policies)]
+    refused = rejected_teardowns(deletions.record.decisions, denied)
     if override := recorded.source_commit:
         units = tuple(replace(row, teardown_commit=override) for row in units)
     return EnvironmentReport(
@@ -453,7 +463,7 @@ def _preview(
         source=source,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
-        diagnostics=(*forced, *waits, *plans.diagnostics),
+        diagnostics=(*without_refused(forced, refused), *waits, *plans.diagnostics),
         exit_hints=(Exit.WAITING,) if any(map(_stops_teardown, units)) else (),
         redeploy=redeploy_command(environment, snapshot),
     )

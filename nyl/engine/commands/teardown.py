@@ -36,7 +36,7 @@ from nyl.engine.prepare.states import environment_named, for_deletion
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardown_reports import Deletions
-from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warnings
+from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warnings, without_refused
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.removal.twins import moved_warning
 from nyl.engine.resolution.dead_runs import load_ledger
@@ -293,16 +293,20 @@ class TeardownRun(Run):
     def _teardowns(self) -> Iterator[Agenda]:
         before = dict(self._ledger.desired)
         self._record_requests()
+        teardowns = self._lifecycle.agenda(self._ledger, self._units)
         # --all obeys Retain and includes every consumer, so it overrides nothing that deserves a warning.
         if not self._request.everything:
-            self._announce(request_warnings(self._ledger, self._units))
-        teardowns = self._lifecycle.agenda(self._ledger, self._units)
+            forced = list(request_warnings(self._ledger, self._units))
+            self._announce(without_refused(forced, rejected_teardowns(teardowns.decide())))
         yield teardowns
         # A refused teardown whose request stayed in the state would start by itself in a later reconcile. After a
         # withheld `-target`, for example, that reconcile would destroy the whole module.
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied or ended.is_misunderstood]
-        rejected = rejected_teardowns(teardowns.decide(), denied)
-        self._ledger.take_back(rejected, before)
+        decisions = teardowns.decide()
+        self._ledger.take_back(rejected_teardowns(decisions, denied), before)
+        # A driver's claims are refused only once it runs. That request stays, but it destroys nothing either.
+        denied += [name for name, ended in self._outcome.ended.items() if ended.is_claim_refused]
+        self._warnings = without_refused(self._warnings, rejected_teardowns(decisions, denied))
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)

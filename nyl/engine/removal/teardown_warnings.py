@@ -83,6 +83,11 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
             yield Diagnostic(Code.TEARDOWN_FORCED, message, fix, Severity.WARNING, environment, name)
 
 
+def without_refused(warnings: Iterable[Diagnostic], refused: Set[str]) -> list[Diagnostic]:
+    """Omit the `request_warnings` of refused teardowns, which destroy nothing."""
+    return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in refused]
+
+
 def _recreation_step(document: DesiredUnit, *, is_declared: bool) -> str:
     environment = document.unit.environment
     steps: list[object] = [] if is_declared else ["declare it and "]

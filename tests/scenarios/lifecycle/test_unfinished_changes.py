@@ -92,6 +92,13 @@ def test_an_explicit_teardown_names_the_consumers_and_the_retain_before_it_start
     assert "`nyl resume -e dev --unit db` and `nyl reconcile -e dev`" in log
 
 
+def test_a_refused_teardown_is_not_said_to_destroy_the_unit(shop):
+    deploy(declare(declare(shop, "db", deletionPolicy="Retain"), "app", uses=["db"], deletionPolicy="Retain"))
+    deploy(remove(shop, "app"))
+    assert shop.plan("--teardown", "--unit", "db").codes == {"NYL-TEARDOWN-HAS-DEPENDENTS"}
+    assert shop.report("teardown", "-e", "dev", "--unit", "db", exits=2).codes == {"NYL-TEARDOWN-HAS-DEPENDENTS"}
+
+
 def test_a_failure_before_the_first_effect_erases_no_earlier_attempt(shop):
     deploy(declare(shop, "db", version=2, fails=True, idempotent=True), exits=3)
     deploy(declare(shop, "db", version=3, env={"passthrough": ["TOKEN"]}), exits=3)
