@@ -315,14 +315,19 @@ def dependents_of(dependencies: Mapping[str, Set[str]]) -> dict[str, set[str]]:
     return inverse
 
 
-def collect_cycles(dependencies: Mapping[str, Set[str]], what: str, problems: Problems) -> None:
-    """Add one NYL-DEPENDENCY-CYCLE error per cycle."""
+def collect_cycles(
+    dependencies: Mapping[str, Set[str]], what: str, problems: Problems, with_blocks: Set[str] = frozenset()
+) -> None:
+    """Add one NYL-DEPENDENCY-CYCLE error per cycle. The units `with_blocks` have dependencies in Terragrunt files."""
     for cycle in cycles_of(dependencies):
+        causes = "references or dependsOn entries"
+        if not with_blocks.isdisjoint(cycle):
+            causes = f"Terragrunt `dependency` blocks, `dependencies` paths, {causes}"
         problems.add(
             NylError(
                 Code.DEPENDENCY_CYCLE,
                 f"{what} form a dependency cycle: {' → '.join(cycle)}.",
-                f"remove one of the references or dependsOn entries between {', '.join(sorted(set(cycle)))}",
+                f"remove one of the {causes} between {', '.join(sorted(set(cycle)))}",
             )
         )
 

@@ -190,7 +190,8 @@ def check_units(
             checked[consumer.name] = replace(consumer, requirements=requirements)
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
-    collect_cycles({name: unit.needs for name, unit in checked.items()}, "Units", problems)
+    with_blocks = {name for name, unit in units.items() if unit.derived}
+    collect_cycles({name: unit.needs for name, unit in checked.items()}, "Units", problems, with_blocks)
     return checked
 
 

@@ -95,6 +95,13 @@ def test_an_unknown_condition_can_close_a_cycle_until_the_order_is_written(world
     assert edges(declare(world, "dev/net", dependsOn=["app"])) == ([], ["the spec of net makes it wait for app."])
 
 
+def test_the_fix_for_a_cycle_of_blocks_names_them(world):
+    declare(world, "dev/app", ON_NET)
+    with pytest.raises(NylError) as caught:
+        edges(declare(world, "dev/net", 'dependencies { paths = ["../app"] }'))
+    assert "Terragrunt `dependency` blocks, `dependencies` paths" in caught.value.diagnostic.fix
+
+
 def test_an_invalid_unit_elsewhere_is_an_error_only_if_a_producer_is_missing(world):
     declare(world, "shared/dns", typo=True)
     assert edges(declare(world, "dev/app", ON_NET)) == ([NET], [])

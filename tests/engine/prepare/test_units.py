@@ -140,6 +140,7 @@ def test_a_cycle_is_reported_with_its_whole_path() -> None:
     assert codes(error) == ["NYL-DEPENDENCY-CYCLE"]
     assert "a → b" in error.diagnostics[0].message
     assert "b → a" in error.diagnostics[0].message
+    assert "Terragrunt" not in error.diagnostics[0].fix
 
 
 def test_variables_that_the_environment_does_not_admit_are_rejected() -> None:
