@@ -57,7 +57,7 @@ from nyl.engine.removal.teardown_warnings import (
 from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
-from nyl.engine.rules.ancestry import tip_warning
+from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
@@ -241,7 +241,7 @@ class _Planner(Struct):
             desired=survey.snapshot.desired_commit or None,
             observed=survey.snapshot.observed_commit or None,
             leaving=leaving,
-            diagnostics=with_rename_fixes(survey.ledger, leaving, diagnostics),
+            diagnostics=with_rename_fixes(survey.ledger, leaving, with_invalid_tip_fix(name, diagnostics)),
             exit_hints=self._exits(units),
             tree=self.invocation.workspace.objects.resolve(commit, "^{tree}"),
             graph=prepared.graph,

@@ -15,9 +15,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path, join
 from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.lifecycle import Kind
-from nyl.engine.rules.next_steps import newer_commit_step
+from nyl.engine.rules.next_steps import invalid_tip_step, newer_commit_step
 
 _ABSENT = object()
 
@@ -221,9 +222,17 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
 
 
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
-    """Build the warning for destructive work that is left to the tip's run."""
-    fix = newer_commit_step(environment)
+    """Build the warning for destructive work that is left to the tip's run. Without a unit, the tip is invalid."""
+    fix = newer_commit_step(environment) if unit else invalid_tip_step(environment)
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, Severity.WARNING, environment, unit)
+
+
+def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
+    """If the tip is invalid, give its fix to the units that wait for its run, because that run fails."""
+    fix = invalid_tip_step(environment)
+    if not any(each.fix == fix for each in diagnostics):
+        return diagnostics
+    return [replace(each, fix=fix) if each.code is Code.SOURCE_SUPERSEDED else each for each in diagnostics]
 
 
 def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:

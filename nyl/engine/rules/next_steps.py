@@ -162,6 +162,13 @@ def newer_commit_step(environment: str) -> str:
     return Sentence(Phrase(on_terminal, in_workflow="see the run of the newer commit, which takes over this work"))
 
 
+def invalid_tip_step(environment: str) -> str:
+    """Return the fix for work that waits because the newer commit is invalid, so that its own run fails."""
+    run = command("reconcile", environment)
+    on_terminal = Sentence("run `git pull`, push a commit that corrects the error, then run ", run)
+    return Sentence(Phrase(on_terminal, in_workflow="push a commit that corrects the error in the newer commit"))
+
+
 def with_run_options(
     diagnostics: Iterable[Diagnostic], environment: str, options: RunOptions
 ) -> tuple[Diagnostic, ...]:

@@ -41,6 +41,7 @@ from nyl.engine.removal.leaving import find_leaving, leaving_warning, recorded_b
 from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.removal.teardown_warnings import deletion_warnings, rename_warnings, with_rename_fixes
 from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.ancestry import with_invalid_tip_fix
 from nyl.engine.rules.attestations import needs_write, settle
 from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit, without_sensitive_values
@@ -209,7 +210,7 @@ class Conclusion(Struct, frozen=True, dict=True):
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
         snapshot = self.ledger.snapshot
-        diagnostics = (*self._diagnostics(), *extra)
+        diagnostics = with_invalid_tip_fix(self.facts.environment, (*self._diagnostics(), *extra))
         return replace(
             landed_section(self.facts.environment, snapshot, landed),
             units=self.shown,

@@ -99,7 +99,8 @@ def test_an_invalid_tip_allows_only_work_that_destroys_nothing(world: World) -> 
     world.unit("queue", timeout="soon").commit()
     run = _late(world, older, exits=2)
     assert (run.verdicts()["queue"], run.verdicts()["cache"]) == ("executed", "pending-teardown")
-    assert "NYL-SOURCE-SUPERSEDED" in run.codes
+    fixes = [each["fix"] for each in run.diagnostics if each["code"] == "NYL-SOURCE-SUPERSEDED"]
+    assert fixes == ["run `git pull`, push a commit that corrects the error, then run `nyl reconcile -e dev`"] * 2
 
 
 def test_a_replacement_waits_if_the_tip_changes_its_producer_again(tmp_path: Path) -> None:
