@@ -468,6 +468,9 @@ def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state:
     is_new = receipt is None and condition is None
     if state is UnitState.READY and is_new:
         return ""
+    # The state lacks the results and approvals of a live run, so it can show an obstacle that the unit has passed.
+    if state is UnitState.RUNNING and resolution.status is not DecisionStatus.READY:
+        return ""
     return resolution.decision.reason
 
 

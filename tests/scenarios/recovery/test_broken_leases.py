@@ -87,5 +87,6 @@ def test_a_run_that_was_killed_is_shown_as_it_stood_until_its_lease_ends(world: 
     assert status.verdicts() == {"database": "running", "migrate": "running"}
     assert {status.unit(name)["run"] for name in status.verdicts()} == {run}
     assert f"run {run} checkpointed its result" in status.unit("database")["detail"]
+    assert status.unit("migrate")["detail"] == ""
     ref = yaml.safe_load(world.git("show", f"refs/nyl/dev/runs/{run}:run.yaml", cwd=world.origin))
     assert list(ref["executing"]) == ["migrate"]
