@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from nyl.core.codes import Code
+from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Result
 from nyl.engine.prepare.states import WorkspaceOwner
@@ -51,6 +52,11 @@ def combined(first: EnvironmentReport, second: EnvironmentReport) -> Environment
     later = {row.unit: row for row in second.units}
     rows = {row.unit: row for row in first.units}
     rows |= {name: row for name, row in later.items() if name not in rows or row.verdict is not Result.CURRENT}
+    for name in later.keys() & {row.unit for row in first.units if row.verdict is Result.REMOVED}:
+        row = rows[name]
+        # A result such as `blocked` would otherwise suggest that the old version is still deployed.
+        if row.verdict not in (Result.EXECUTED, Result.RECOVERED, Result.REMOVED):
+            rows[name] = replace(row, detail=Clauses("its previous resources were torn down", row.detail))
     gone = {row.unit for row in first.units if row.verdict in (Result.REMOVED, Result.RELEASED)}
     kept = (each for each in first.diagnostics if each.unit in gone and each.code in _ABOUT_LEFTOVERS)
     diagnostics = (*kept, *second.diagnostics)

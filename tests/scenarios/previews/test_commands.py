@@ -163,6 +163,14 @@ def test_up_first_tears_down_a_command_whose_claim_changes_or_passes_to_another_
     assert resources(project) == ["pr-7.queue"]
 
 
+def test_up_says_that_a_blocked_unit_was_torn_down(project):
+    push(project, f"touch {WEB}", f"rm {WEB}", claims=[WEB])
+    unit(project, "false", "true", name="db")
+    run = push(project, f"touch {QUEUE}", f"rm {QUEUE}", claims=[QUEUE], dependsOn=["db"], exits=3)
+    assert (run.verdicts("pr-7")["web"], resources(project)) == ("blocked", [])
+    assert "its previous resources were torn down" in run.environment("pr-7")["units"]["web"]["detail"]
+
+
 def test_up_warns_and_continues_if_the_old_teardown_fails(project):
     push(project, f"touch {WEB}", "false", claims=[WEB])
     assert push(project, f"touch {QUEUE}", f"rm {QUEUE}", claims=[QUEUE]).codes == {"NYL-TEARDOWN-INCOMPLETE"}
