@@ -194,10 +194,20 @@ class ClaimGuard:
     def _static_error(self, request: Request, document: DesiredUnit, found: Claims) -> NylError | None:
         """Check the claims that are known before a unit starts."""
         if error := self._conflict(request):
+            if _is_explicit(document) and self._conflicts_only_before_move(request):
+                return rules.with_reconcile_fix(request.unit, error)
             return error
         if error := self._possible_successor(request, document):
             return error
         return rules.preview_adoption_error(request.unit, found)
+
+    def _conflicts_only_before_move(self, request: Request) -> bool:
+        """Return whether a unit was moved here after the deployed commit, and HEAD has no conflict with it."""
+        at_head = self._declared_at(self._units.workspace.head or request.source_commit)
+        declaration = request.unit.declaration
+        if declaration not in at_head or declaration in self._declared_at(request.source_commit):
+            return False
+        return self._conflict(replace(request, declared=ClaimIndex(at_head.values()))) is None
 
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
         """Check a declared script's claims without reserving them. Return a conflict, or else any warning."""

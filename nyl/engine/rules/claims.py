@@ -249,6 +249,13 @@ def teardown_error(
     return _error(unit, message, fix)
 
 
+def with_reconcile_fix(unit: Claimant, conflict: NylError) -> NylError:
+    """Replace the fix of a teardown that conflicts only with the declarations from before the unit's move."""
+    reconcile = command("reconcile", unit.environment)
+    fix = Sentence("run ", reconcile, f" to deploy the commit that moved {unit.name}, then repeat the teardown")
+    return _error(unit, conflict.diagnostic.message, fix)
+
+
 def successor_error(
     unit: Claimant, before: Declarations, declared: Iterable[Claimant], owners: Iterable[Claimant]
 ) -> NylError | None:

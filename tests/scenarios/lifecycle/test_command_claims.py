@@ -128,6 +128,18 @@ def test_a_move_stops_both_units_until_the_state_is_moved(shop):
     assert (shop.ran(), len(cloud(shop))) == ([], 2)
 
 
+def test_a_teardown_during_a_move_names_the_next_step_of_the_move(shop):
+    move = "nyl state move -e prod --from-environment dev --unit db"
+    deploy(claiming(shop, "web", "red", environment="prod"), "-e", "prod")
+    claiming(shop, "db", "blue", environment="prod").commit()
+    assert move in advice(shop.report("teardown", "-e", "dev", "--unit", "db", exits=1), CLAIMED)
+    shop.nyl(*move.split()[1:])
+    teardown = ("teardown", "-e", "prod", "--unit", "db")
+    assert advice(shop.report(*teardown, exits=1), CLAIMED).startswith("run `nyl reconcile -e prod`")
+    shop.reconcile("-e", "prod")
+    assert shop.report(*teardown).verdicts("prod") == {"db": "removed"}
+
+
 def test_a_run_sees_a_claim_that_another_environment_took_after_it_started(shop):
     shop.unit("gate", labels={"in": "dev"}, script=waits(shop))
     claiming(shop, "first", "red", dependsOn=["gate"]).commit()
