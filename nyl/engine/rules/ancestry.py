@@ -229,10 +229,11 @@ def tip_warning(environment: str, message: str, unit: str | None = None) -> Diag
 
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
     """If the tip is invalid, give its fix to the units that wait for its run, because that run fails."""
-    fix = invalid_tip_step(environment)
-    if not any(each.fix == fix for each in diagnostics):
+    warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
+    if all(each.unit is not None for each in warnings):
         return diagnostics
-    return [replace(each, fix=fix) if each.code is Code.SOURCE_SUPERSEDED else each for each in diagnostics]
+    fix = invalid_tip_step(environment)
+    return [replace(each, fix=fix) if each in warnings else each for each in diagnostics]
 
 
 def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:
