@@ -18,7 +18,7 @@ from nyl.engine.execution.approvals import approval_warnings
 from nyl.engine.execution.records import changes_of
 from nyl.engine.model.results import Action, AttestationReport, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Grant, Stop
-from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.attempts import is_reverted
@@ -477,7 +477,8 @@ def _status_reason(resolution: Resolution, observed: ObservedUnit | None, state:
 def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[AttestationReport, ...]:
     """Return the attestations that a unit declares or, without any, those that its driver has reported."""
     declared = declared_statuses(unit.rendered.spec, ledger.attestations.of(unit.name), unit.rendered.kind)
-    return declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
+    reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
+    return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)
 
 
 def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awaits_retry: bool) -> Diagnostic:

@@ -319,7 +319,9 @@ def _attestations(
         retest = (
             f"`nyl attest {scope} --name {name} {result}`"
             if external
-            else driver_retest_commands(environment, unit, verifiable=attestation.verifiable)
+            else driver_retest_commands(
+                environment, unit, verifiable=attestation.verifiable, needs_approval=attestation.needs_approval
+            )
         )
         if attestation.status is AttestationStatus.FAIL:
             fix = Sentence("deploy a fix, or record a new result with ", retest)

@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import resource
@@ -56,9 +58,10 @@ def test_failed_status_writes_a_page_and_other_commands_do_not(world: World) -> 
     assert "NYL-ENVIRONMENT-UNKNOWN" in path.read_text()
 
 
-def test_a_failed_attestation_is_listed_once_with_commands_that_run(world: World) -> None:
+@pytest.mark.parametrize("idempotent", [True, False])
+def test_a_failed_attestation_is_listed_once_with_commands_that_run(world: World, idempotent) -> None:
     script = """echo '{"smoke": "fail"}' > "$NYL_ATTESTATIONS" """
-    world.environment().unit("web", script=script, attestations=[{"name": "smoke"}], idempotent=True)
+    world.environment().unit("web", script=script, attestations=[{"name": "smoke"}], idempotent=idempotent)
     world.initialise().reconcile()
     world.nyl("status", "--report", f"html:{world.tmp}/status.html")
     commands = re.findall("<code>nyl ((?:verify|reconcile).*?)</code>", (world.tmp / "status.html").read_text())
