@@ -153,7 +153,10 @@ class RemovalEvidence:
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search follows renames. A name that the recorded commit declares has not been restored by a revert.
+            # The search follows renames, so it also finds this unit, and those that were declared beside it.
+            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
+                continue
+            # A name that the recorded commit declares has not been restored by a revert.
             namesakes = (replace(document, unit=replace(former, name=each)) for each in (name, declaration.name))
             if any(self._recorded_declaration(each) is not None for each in namesakes):
                 continue

@@ -287,6 +287,12 @@ OLD_KEPT = {OLD: unit("old", deletionPolicy="Retain")}
         ),
         "retained only before the rename": (OLD_KEPT, {OLD: None}, [REMOVED], TEARDOWN),
         "reused by another unit": ({}, OLD_KEPT, [REMOVED], TEARDOWN),
+        "reused later, and renamed beside the unit": (
+            {},
+            {},
+            [OLD_KEPT, {OLD: unit("store", movedFrom="old", deletionPolicy="Retain")}, {**REMOVED, OLD: None}],
+            TEARDOWN,
+        ),
         "reused by a unit that was renamed since": (
             OLD_KEPT,
             {OLD: unit("store", movedFrom="old", deletionPolicy="Retain")},
