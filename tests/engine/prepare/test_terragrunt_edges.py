@@ -176,7 +176,9 @@ def test_validate_names_the_directories_that_terragrunt_would_deploy_without_a_u
 
 
 def test_an_excluded_directory_needs_a_unit_if_it_excludes_its_dependencies(world):
-    world.write("dev/app/terragrunt.hcl", 'exclude {\nif = true\nactions = ["all"]\nexclude_dependencies = true\n}')
+    block = 'exclude {\nif = true\nactions = ["all"]\nexclude_dependencies = true\n}\n'
+    assert world.write("dev/app/terragrunt.hcl", block).report("validate").codes == set()
+    world.write("dev/app/terragrunt.hcl", block + ON_NET)
     assert world.report("validate").codes == {"NYL-UNIT-MISSING"}
     assert world.write(".terragrunt-excludes", "dev/app\n").report("validate").codes == set()
 

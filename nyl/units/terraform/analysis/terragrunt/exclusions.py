@@ -42,8 +42,11 @@ def needs_no_unit(tree: SourceTree, directory: str) -> bool:
     exclusion = find_exclusion(config)
     if exclusion is None or not exclusion.is_certain:
         return False
+    if listed_exclusion(tree, directory) is not None:
+        return True
     # Only a unit's own block holds its dependencies, which nyl would otherwise apply.
-    return not exclusion.includes_dependencies or listed_exclusion(tree, directory) is not None
+    has_dependencies = bool(config.blocks("dependency") or config.blocks("dependencies"))
+    return not (exclusion.includes_dependencies and has_dependencies)
 
 
 def _block_exclusion(config: TerragruntConfig, command: str) -> Exclusion | None:
