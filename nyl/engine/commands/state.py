@@ -178,7 +178,9 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         results = {row.unit: str(row.verdict) for row in section.units}
         return Report(ReportKind.OPERATION, (section,), operation=operation.name, details={"left": results})
     report = delete_state(workspace, operation)
-    ended = replace(report.environments[0], diagnostics=(*section.diagnostics, *report.environments[0].diagnostics))
+    # The holds of an earlier attempt were deleted with the state.
+    warnings = (each for each in section.diagnostics if each.code is not Code.UNIT_HELD)
+    ended = replace(report.environments[0], diagnostics=(*warnings, *report.environments[0].diagnostics))
     return replace(report, environments=(ended,))
 
 

@@ -52,6 +52,11 @@ def test_a_whole_environment_can_be_torn_down_and_its_state_deleted(reconciled: 
     assert "NYL-STATE-MISSING" in reconciled.nyl("plan", "-e", "dev", exits=1).stderr
 
 
+def test_deleting_a_torn_down_state_does_not_advise_resuming_its_units(reconciled: World) -> None:
+    reconciled.nyl("teardown", "-e", "dev", "--all")
+    assert "nyl resume" not in reconciled.nyl("state", "delete", "-e", "dev", "--teardown").stderr
+
+
 def moved(world: World) -> str:
     """Another repository, where `dev` is to keep its state from now on; the project is committed."""
     other = world.tmp / "state.git"
