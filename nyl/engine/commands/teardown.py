@@ -295,18 +295,16 @@ class TeardownRun(Run):
         self._record_requests()
         teardowns = self._lifecycle.agenda(self._ledger, self._units)
         # --all obeys Retain and includes every consumer, so it overrides nothing that deserves a warning.
-        if not self._request.everything:
-            forced = list(request_warnings(self._ledger, self._units))
+        forced = [] if self._request.everything else list(request_warnings(self._ledger, self._units))
+        if forced:
             self._announce(without_refused(forced, rejected_teardowns(teardowns.decide())))
         yield teardowns
         # A refused teardown whose request stayed in the state would start by itself in a later reconcile. After a
         # withheld `-target`, for example, that reconcile would destroy the whole module.
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied or ended.is_misunderstood]
-        decisions = teardowns.decide()
-        self._ledger.take_back(rejected_teardowns(decisions, denied), before)
-        # A driver's claims are refused only once it runs. That request stays, but it destroys nothing either.
-        denied += [name for name, ended in self._outcome.ended.items() if ended.is_claim_refused]
-        self._warnings = without_refused(self._warnings, rejected_teardowns(decisions, denied))
+        rejected = rejected_teardowns(teardowns.decide(), denied)
+        self._ledger.take_back(rejected, before)
+        self._warnings = without_refused(self._warnings, rejected)
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)

@@ -89,11 +89,6 @@ class Ended(Struct, frozen=True):
         return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
 
     @property
-    def is_claim_refused(self) -> bool:
-        """Whether the resources that the driver found failed the ownership check."""
-        return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.OWNERSHIP
-
-    @property
     def result(self) -> Result:
         """The outcome as a result."""
         match self.outcome:

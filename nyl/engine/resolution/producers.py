@@ -332,11 +332,7 @@ class ForeignProducers(Struct, dict=True):
             state.attestations.get(stored),
         )
         if isinstance(producer, ProducerReceipt):
-            if document is not None and producer.declared:
-                workspace = self.states.workspace
-                with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
-                    if driver := workspace.recorded_driver(document.unit):
-                        producer = producer.with_retest_facts(as_checked(document, driver, workspace))
+            producer = self._with_retest_facts(producer, document)
             return replace(producer, upstream_runs=upstream_runs(state, stored))
         if document is None:
             return producer
@@ -385,6 +381,15 @@ class ForeignProducers(Struct, dict=True):
             if listed.intersection(former_names(document)):
                 return old
         return unit
+
+    def _with_retest_facts(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
+        if document is None or not producer.declared:
+            return producer
+        workspace = self.states.workspace
+        with suppress(NylError):  # Reading a receipt must not depend on the producer's driver.
+            if driver := workspace.recorded_driver(document.unit):
+                return producer.with_retest_facts(as_checked(document, driver, workspace))
+        return producer
 
     def _has_left(self, document: DesiredUnit) -> bool:
         """Return whether a unit has left the ownership set, and its next reconcile will not restore it."""

@@ -186,6 +186,38 @@ def test_a_freeze_in_the_checkout_stops_the_teardown_of_a_rollback(world):
     assert values(world, "db") == []
 
 
+def test_a_rollback_applies_its_files_to_a_frozen_unit_and_a_deleted_directory_is_not_frozen(world):
+    deployed(world, db=stack("a"))
+    world.git("tag", "before")
+    world.write("dev/db/terragrunt.hcl", stack("b")).commit()
+    world.reconcile()
+    world.write("dev/db/terragrunt.hcl", stack("b", blocks=exclude("true"))).commit()
+    world.reconcile("--source", "before")
+    assert values(world, "db") == [":a"]
+
+    world.reconcile(exits=2)
+    world.remove("units/dev/db.yaml").remove("dev/db/terragrunt.hcl").commit()
+    world.reconcile("--allow-teardown")
+    assert values(world, "db") == []
+
+
+def test_a_teardown_that_a_freeze_refuses_never_says_that_it_destroys_the_unit(world):
+    deployed(world, db=stack("a"), app=stack("b", "../db"))
+    world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude("true"))).commit()
+    refused = world.nyl("teardown", "-e", "dev", "--unit", "db", exits=2)
+    assert "NYL-UNIT-HELD" in refused.stderr
+    assert "destroys" not in refused.stderr
+
+
+def test_discovery_holds_the_dependencies_of_an_excluded_directory(world):
+    tools.tool("terragrunt"), tools.tool("tofu")
+    world.write("root.hcl", LOCAL_ROOT % world.tmp).write("modules/service/main.tf", MODULE)
+    world.write("live/dev/network/terragrunt.hcl", INCLUDE + "inputs = { upstream = 1 }\n")
+    world.write("live/dev/db/terragrunt.hcl", INCLUDE + DEPENDENCY + FREEZE % "true").commit()
+    world.nyl("discover", "--write")
+    assert world.initialise("dev").reconcile(exits=2).verdicts("dev") == {"network": "held", "db": "held"}
+
+
 def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(world):
     deployed(world, db=stack("a", blocks=exclude("true", "destroy")))
 
