@@ -11,7 +11,7 @@ from nyl.report.facts import person, time_text
 from nyl.report.terminal import one_line, terminal_width, wrapped
 
 _RECOVER_FIELDS = ("condition", "evidence", "imported", "leaseBroken", "recovered")
-"""The Recovery reference defines these as JSON in piped text."""
+"""Piped text has these as JSON, which scripts rely on."""
 _STATE_COMMITS = ("desired", "observed")
 
 
@@ -24,7 +24,7 @@ def detail_lines(report: Report) -> Iterator[str]:
             yield from wrapped(sentence, "  ", "    ")
         return
     for name, value in report.details.items():
-        if recovers and name == "unit":  # The Recovery reference defines the piped text without it.
+        if recovers and name == "unit":  # Scripts rely on the piped text, which omits it.
             continue
         if is_piped and recovers and name in _RECOVER_FIELDS:
             text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False, default=str)

@@ -1,4 +1,4 @@
-"""Spec of nyl lease."""
+"""`nyl lease`."""
 
 from datetime import timedelta
 from typing import Any

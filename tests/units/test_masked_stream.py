@@ -1,4 +1,4 @@
-"""Spec of nyl exec: the stdout of a unit's own tool is passed on as it is but for secrets."""
+"""`nyl exec` passes on a tool's stdout unchanged, except for secrets."""
 
 import json
 

@@ -97,7 +97,7 @@ def import_runs(workspace: Workspace, operation: StateOperation, reason: str = "
 def operate_after_import(workspace: Workspace, operation: StateOperation, decide: DecideAfterImport) -> Report:
     """Like `operate`, but first import a run that was cancelled, could not push, or passed its deadline.
 
-    A broken lease still raises NYL-LEASE-BROKEN, as "Breaking a lease" in the Recovery reference requires.
+    A broken lease still raises NYL-LEASE-BROKEN. See docs/operations/recovery.md.
     """
 
     def attempt(wait: timedelta | None, imported: Imported) -> Report:

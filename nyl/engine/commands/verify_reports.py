@@ -1,6 +1,6 @@
 """Derive observations and reports from verification results.
 
-Implements "Verifying receipts" and "Repairing drift" in the Recovery reference.
+See docs/operations/drift.md.
 """
 
 from collections import Counter

@@ -2,7 +2,7 @@
 
 An approval binds to the unit's execution key at the start of the run. If the key changes, the unit needs a new
 approval. A teardown approval binds to the recorded incarnation. In CI, the `[approval] lookup` program identifies the
-approvers; if it fails, no unit runs. See "Approvals" in the Runs reference.
+approvers; if it fails, no unit runs. See docs/guide/approvals.md.
 """
 
 import json

@@ -1,7 +1,7 @@
 """Warn about consumers that stay current although their producer was torn down and created again.
 
 A consumer without `rerun: true` stays current while its producer's outputs are the same. For example, a migration is
-skipped if its new, empty database has the same host. See "Execution keys and receipts" in the Runs reference.
+skipped if its new, empty database has the same host. See docs/guide/outputs.md.
 """
 
 from collections import defaultdict

@@ -1,8 +1,7 @@
 """References between units, and the dependency graph that they form.
 
 A spec reads values with `fromUnit` and `fromPromotion`, and may require attestations of its producers. This module
-parses, checks and substitutes these references, and orders units and environments by them. See "References between
-units" in the Runs reference.
+parses, checks and substitutes these references, and orders units and environments by them. See docs/guide/outputs.md.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set

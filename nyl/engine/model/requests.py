@@ -1,7 +1,7 @@
 """What a command asks for: its options as typed values, and the environments and units that they select.
 
-The errors that several commands share are also built here. For the order of environments, see "Multi-environment runs"
-in the Runs reference.
+The errors that several commands share are also built here. For the order of environments, see
+docs/concepts/how-nyl-works.md.
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set

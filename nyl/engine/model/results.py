@@ -235,7 +235,7 @@ class ReportKind(StrEnum):
 
 
 class Result(_Verdict):
-    """A unit's result in a reconcile. See "Transition commits" in the Runs reference."""
+    """A unit's result in a reconcile. See docs/reference/state-format.md."""
 
     CURRENT = "current", Exit.OK
     EXECUTED = "executed", Exit.OK

@@ -1,7 +1,7 @@
 """Select the commits that an environment and its units run from.
 
 An environment's source commit is checked against its protected refs. A run from HEAD warns about uncommitted changes
-that would affect it. See "Source commit" in the Runs reference.
+that would affect it. See docs/concepts/how-nyl-works.md.
 """
 
 import shlex

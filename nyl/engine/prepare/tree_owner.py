@@ -1,7 +1,7 @@
 """Reject changes to a published tree that belongs to a unit or to another project.
 
 A unit incarnation protects its tree until it is removed, and is assumed to exist if its state cannot be read. See
-"Multi-environment runs" in the Runs reference.
+docs/kubernetes/publishing.md.
 """
 
 import posixpath

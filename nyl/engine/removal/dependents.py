@@ -1,7 +1,6 @@
 """Find the units that may use a leaving unit, in its own environment and in others.
 
-Consumers leave before their producers, and a consumer that remains stops the teardown. See "Order" and "Retained
-tombstones" in the Deletion and holds reference.
+Consumers leave before their producers, and a consumer that remains stops the teardown. See docs/operations/teardown.md.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set

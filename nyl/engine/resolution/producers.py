@@ -4,7 +4,7 @@ Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` find
 `shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
 or its environment may since have been renamed, moved or removed.
 
-Implements "Multi-environment runs" in the Runs reference.
+See docs/guide/outputs.md.
 """
 
 from collections.abc import Callable, Iterable, Mapping

@@ -5,7 +5,7 @@ one change.
 
 The approver is identified for the audit record, not for access control. The identity options take precedence.
 Otherwise, CI uses the project's lookup, then the CI system's lookup, then the anonymous run; a workstation uses the Git
-user. See "Approvals" in the Runs reference.
+user. See docs/guide/approvals.md.
 """
 
 from collections.abc import Mapping, Sequence

@@ -10,7 +10,7 @@ A unit with a current receipt can run again too. `decide_rerun` runs it after a 
 
 Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
 
-See "Waves" and "Approvals" in the Runs reference and "Repairing drift" in the Recovery reference.
+See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,4 @@
-"""Interpret the observations that `nyl verify` records. See "Repairing drift" in the Recovery reference."""
+"""Interpret the observations that `nyl verify` records. See docs/operations/drift.md."""
 
 from collections.abc import Iterable, Mapping
 

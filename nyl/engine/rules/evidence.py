@@ -1,6 +1,6 @@
 """List the late checkpoints that `nyl recover --accept` may adopt, and find the evidence refs that are obsolete.
 
-See "Late checkpoints and evidence refs" in the Recovery reference.
+See docs/operations/recovery.md.
 """
 
 from collections.abc import Mapping

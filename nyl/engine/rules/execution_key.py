@@ -1,6 +1,6 @@
 """Compute the execution key, a digest of everything that determines a unit's effects, and explain why it changed.
 
-Implements "Execution keys and receipts" in the Runs reference.
+See docs/concepts/how-nyl-works.md.
 """
 
 import json

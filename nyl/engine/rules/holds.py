@@ -2,7 +2,7 @@
 
 A repair is recorded before the tool starts, and the first execution after the hold is lifted requires explicit approval
 of its plan. A command that turns out to leave the unit's state unchanged is not a repair, so its record is withdrawn.
-See "Holds" in the Deletion and holds reference, and the Recovery reference.
+See docs/operations/teardown.md.
 """
 
 import shlex

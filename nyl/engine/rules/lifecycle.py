@@ -1,7 +1,6 @@
 """Lifecycle transitions of recorded units as the ownership set changes.
 
-Implements "Leaving the ownership set", "Retained tombstones", "Kind changes" and "Holds" in the Deletion and holds
-reference. `rules.teardown` decides whether a teardown may start.
+See docs/operations/teardown.md. `rules.teardown` decides whether a teardown may start.
 """
 
 from enum import Enum

@@ -3,7 +3,7 @@
 `decide_import` decides the outcome of one result, and `Takeover` applies it. A result that arrives after its unit was
 marked uncertain stays on an evidence ref, where `rules.evidence` lists it for `nyl recover`.
 
-See "Taking over", "Late checkpoints" and "Recovering a unit" in the Recovery reference.
+See docs/operations/recovery.md.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

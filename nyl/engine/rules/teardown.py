@@ -1,6 +1,6 @@
 """Decide whether a unit's teardown may start, and record `nyl teardown` requests in desired documents.
 
-See "Leaving the ownership set", "Order" and "Explicit teardown" in the Deletion and holds reference.
+See docs/operations/teardown.md.
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set

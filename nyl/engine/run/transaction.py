@@ -1,7 +1,7 @@
 """Write state under the lease: take it, decide, write, and decide again if another writer came first.
 
 An operation that runs no unit needs no run ref, so one push writes its change and releases the lease. For the commit
-message, see "Transition commits" in the Runs reference.
+message, see docs/reference/state-format.md.
 """
 
 from collections import Counter

@@ -1,4 +1,4 @@
-"""`nyl render`, `nyl diff` and `nyl apply`. See "Direct commands" in the Release Inputs reference."""
+"""`nyl render`, `nyl diff` and `nyl apply`. See docs/kubernetes/releases.md."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager

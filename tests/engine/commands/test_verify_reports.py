@@ -1,4 +1,4 @@
-"""Recovery page, Verifying receipts: which receipts are verified, and how findings are recorded and reported."""
+"""Verifying receipts: which receipts are verified, and how findings are recorded and reported."""
 
 from typing import Any
 

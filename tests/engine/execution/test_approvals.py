@@ -1,4 +1,4 @@
-"""Runs page, Approvals: the arguments of --approve, what they bind to, and how waiting units are reported."""
+"""Approvals: the arguments of --approve, what they bind to, and how waiting units are reported."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Transition commits: driftRepaired, reapplied and approvals, each only when it is not empty."""
+"""Transition commits: driftRepaired, reapplied and approvals, each only when it is not empty."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Runs page, Execution keys: fingerprints, which run during resolution."""
+"""Execution keys: fingerprints, which run during resolution."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Runs page, References between units: their syntax, where they may appear, and their valid targets."""
+"""References between units: their syntax, where they may appear, and their valid targets."""
 
 from itertools import pairwise
 from typing import Any

@@ -1,4 +1,4 @@
-"""Runs page, Multi-environment runs: which environments and units an invocation is about."""
+"""Multi-environment runs: which environments and units an invocation is about."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page and Recovery page: which exit a result or state leads to."""
+"""The exit code of each result and status."""
 
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
 

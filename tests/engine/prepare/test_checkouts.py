@@ -1,4 +1,4 @@
-"""Runs page, Waves and Source commit: which checkouts a unit gets, and what they hold."""
+"""Waves and Source commit: which checkouts a unit gets, and what they hold."""
 
 import threading
 from pathlib import Path

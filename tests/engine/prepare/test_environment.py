@@ -1,4 +1,4 @@
-"""Runs page, Source commit: what comes from the working tree, and what from S; and why units leave."""
+"""Source commit: what comes from the working tree, and what from S; and why units leave."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

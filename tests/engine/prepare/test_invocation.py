@@ -1,4 +1,4 @@
-"""Runs page, Multi-environment runs and Worktree inputs: what an invocation works at."""
+"""Multi-environment runs and Worktree inputs: what an invocation works at."""
 
 import pytest
 

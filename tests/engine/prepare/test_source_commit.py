@@ -1,4 +1,4 @@
-"""Runs page, Source commit: what decides S, and what it must be reachable from, in clones of every kind."""
+"""Source commit: what decides S, and what it must be reachable from, in clones of every kind."""
 
 from pathlib import Path
 from typing import Any

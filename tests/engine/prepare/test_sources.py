@@ -1,4 +1,4 @@
-"""Runs page, Source commit: where units read, in S, other revisions and other repositories, and what enters keys."""
+"""Source commit: where units read, in S, other revisions and other repositories, and what enters keys."""
 
 from typing import Any
 

@@ -60,7 +60,7 @@ def test_an_error_of_a_driver_that_is_meant_for_the_user_stays_what_it_is() -> N
     assert raised.value is meant
 
 
-# Runs page, References between units: what is checked before any state is read.
+# References between units: what is checked before any state is read.
 
 
 DB = unit("db", outputs={"host": "string", "password": OutputDeclaration("string", sensitive=True)})

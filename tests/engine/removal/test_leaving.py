@@ -73,7 +73,7 @@ def test_units_whose_records_depend_on_each_other_do_not_wait_for_one_another() 
     assert waiting("b", graph, {"a", "b", "c"}) == set()
 
 
-# Deletion page, Leaving the ownership set: which units leave, and what becomes of them.
+# Leaving the ownership set: which units leave, and what becomes of them.
 
 
 CAN = {"command": ["./a.sh"], "teardown": ["./a.sh", "remove"]}

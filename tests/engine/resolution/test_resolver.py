@@ -1,4 +1,4 @@
-"""Runs page, References between units: every unit against current receipts, with blocked chains and held units."""
+"""References between units: every unit against current receipts, with blocked chains and held units."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Runs page, Approvals and Multi-environment runs: what --approve can look like."""
+"""Approvals and Multi-environment runs: what --approve can look like."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Approvals: from where it is known who approves, and what the project's lookup may answer."""
+"""Approvals: from where it is known who approves, and what the project's lookup may answer."""
 
 import json
 from collections.abc import Mapping, Sequence

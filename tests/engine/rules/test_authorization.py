@@ -1,4 +1,4 @@
-"""Runs page, Approvals: which approval lets an execution or a teardown start, as a table of cases."""
+"""Approvals: which approval lets an execution or a teardown start, as a table of cases."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Execution keys and receipts, and Waves: whether a unit runs."""
+"""Execution keys and receipts, and Waves: whether a unit runs."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Recovery page, Repairing drift: which observations count, and which go."""
+"""Repairing drift: which observations count, and which go."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Execution keys and receipts: what decides a unit's key, and what does not."""
+"""Execution keys and receipts: what decides a unit's key, and what does not."""
 
 from collections.abc import Mapping
 from typing import Any

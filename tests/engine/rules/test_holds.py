@@ -1,4 +1,4 @@
-"""Spec of what holds make of desired documents, and of what they record of source meanwhile."""
+"""How holds change desired documents, and which source changes they record."""
 
 import pytest
 

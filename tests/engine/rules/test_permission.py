@@ -1,4 +1,4 @@
-"""Recovery page, Repairing drift; Runs page, Approvals: what a run may do with a unit that is decided."""
+"""The permissions that a run needs to execute or repair a unit."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Recovery page, first paragraph: when a unit's own tool may start, and what a repair asks for until it is settled."""
+"""When a unit's tool may start, and which approval a repair requires."""
 
 from collections.abc import Callable
 

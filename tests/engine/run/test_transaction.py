@@ -75,7 +75,7 @@ def test_only_an_importer_gets_time_to_resolve(transaction: Transaction) -> None
     assert replace(transaction, imports=True).request.term == settings.lease_grace + settings.resolution_timeout
 
 
-# Runs page, Transition commits: headline, summary and trailers.
+# Transition commits: headline, summary and trailers.
 
 
 def reported(name: str, verdict: Result, **fields: Any) -> UnitReport:

@@ -1,4 +1,4 @@
-"""Spec of nyl hold and nyl resume: the section Holds of the page Deletion and holds."""
+"""`nyl hold` and `nyl resume`. See docs/operations/teardown.md."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Recovery page, Breaking a lease: who takes a broken lease over, and who waits until its run is imported."""
+"""Breaking a lease: who takes a broken lease over, and who waits until its run is imported."""
 
 import yaml
 

@@ -1,4 +1,4 @@
-"""Recovery page, Cancellation: what a signal does to a run and to its tools."""
+"""Cancellation: what a signal does to a run and to its tools."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Recovery page, Verifying receipts and Repairing drift: whole verifications and repairs."""
+"""Verifying receipts and Repairing drift: whole verifications and repairs."""
 
 import json
 from pathlib import Path

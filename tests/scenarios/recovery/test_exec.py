@@ -1,4 +1,4 @@
-"""Spec of nyl exec, and of approvals after it: the first paragraph of the Recovery page."""
+"""`nyl exec`, and approvals after it. See docs/operations/teardown.md."""
 
 import signal
 import subprocess

@@ -1,4 +1,4 @@
-"""Recovery page, Cancellation: a signal makes whatever holds a lease give it back, also what runs no unit."""
+"""Cancellation: a signal makes whatever holds a lease give it back, also what runs no unit."""
 
 import json
 import signal

@@ -1,4 +1,4 @@
-"""Recovery page, Uncertain units and recovery policies: what the next run does with an uncertain unit."""
+"""Uncertain units and recovery policies: what the next run does with an uncertain unit."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Runs page, Approvals: the project's lookup on real repositories, when it is queried and what stops the run."""
+"""Approvals: the project's lookup on real repositories, when it is queried and what stops the run."""
 
 import json
 import signal

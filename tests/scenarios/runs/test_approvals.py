@@ -1,4 +1,4 @@
-"""Runs page, Approvals, and Recovery page, Repairing drift: what approvals let run, and their record."""
+"""Which units an approval allows to run, and how it is recorded."""
 
 from collections.abc import Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""Runs page, Following execution: what a run shows while it works, and after."""
+"""Following execution: what a run shows while it works, and after."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Runs page, Execution keys and receipts: what runs a unit again, and what does not."""
+"""Execution keys and receipts: what runs a unit again, and what does not."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Runs page, Multi-environment runs."""
+"""Runs of several environments."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Runs page, References between units."""
+"""References between units. See docs/guide/outputs.md."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Runs page, Source commit: which commit a run works at, and which commits are allowed."""
+"""Source commit: which commit a run works at, and which commits are allowed."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Source commit: source fields of units, private checkouts, freshness by bytes; and installed drivers."""
+"""Source commit: source fields of units, private checkouts, freshness by bytes; and installed drivers."""
 
 from pathlib import Path
 from typing import Any

@@ -1,4 +1,4 @@
-"""Runs page, Units: envelopes, selection, templates and the common fields."""
+"""Units: envelopes, selection, templates and the common fields."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Runs page, Waves: order, parallelism, checkouts, failures, the lease."""
+"""Waves: order, parallelism, checkouts, failures, the lease."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""Runs page, Worktree inputs: reconciling what is not committed yet."""
+"""Worktree inputs: reconciling what is not committed yet."""
 
 from pathlib import Path
 

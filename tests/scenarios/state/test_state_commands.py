@@ -1,4 +1,4 @@
-"""Spec of nyl state forget, move, delete and init --fresh on whole projects."""
+"""`nyl state forget`, `move`, `delete` and `init --fresh` on whole projects."""
 
 import shutil
 

@@ -1,4 +1,4 @@
-"""Runs page, Transition commits: what a run leaves in Git."""
+"""Transition commits: what a run leaves in Git."""
 
 import json
 import re
