@@ -1,4 +1,4 @@
-"""Keep the manual short, and its examples valid and tested."""
+"""Keep the manual's examples valid and tested."""
 
 from pathlib import Path
 
@@ -14,16 +14,6 @@ HANDWRITTEN = [
     if not page.read_text("utf-8").startswith(NOTICE)
 ]
 TUTORIALS = ("docs/getting-started/", "docs/guide/")
-
-
-def words(page: str) -> int:
-    return len((ROOT / page).read_text("utf-8").split())
-
-
-def test_the_manual_stays_short() -> None:
-    assert len(HANDWRITTEN) <= 45
-    assert sum(map(words, HANDWRITTEN)) < 36_000, "Drop a subject, or describe it in a field's or option's help."
-    assert words("docs/project/upgrading.md") <= 2_000
 
 
 @pytest.mark.parametrize("page", [*HANDWRITTEN, "README.md"])

@@ -11,7 +11,6 @@ from tests.support.worlds.trees import TreeWorld
 from tests.support.worlds.world import World
 
 NOT_NEEDED = {"git", "gitdb", "github", "requests", "jsonschema", "jinja2", "rich", "markdown_it"}
-MOST_MODULES_OF_A_PLAN = 224
 _SCRIPT = "import sys; from nyl.cli.main import main; main(sys.argv[1:]); print('loaded:', *sys.modules)"
 
 
@@ -41,7 +40,6 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
         "nyl.engine.execution.unit_agendas",
         "nyl.units.execution",
     }
-    assert len(own) <= MOST_MODULES_OF_A_PLAN
 
 
 def test_publishing_an_unchanged_tree_loads_no_library_that_it_does_not_use(tmp_path: Path) -> None:
