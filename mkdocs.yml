@@ -32,7 +32,8 @@ nav:
   - Guides:
       - Scripts: guide/scripts.md
       - Outputs: guide/outputs.md
-      - Variables and secrets: guide/environment-variables.md
+      - Environment variables: guide/environment-variables.md
+      - Secrets: guide/secrets.md
       - Terraform and OpenTofu: guide/terraform.md
       - Terragrunt: guide/terragrunt.md
       - Container images: guide/images.md

@@ -16,9 +16,9 @@ def test_script_reads_another_units_outputs(tmp_path: Path) -> None:
     assert re.search(r"Migrating db\.example\.com with .*5432", follow(tmp_path, "docs/guide/outputs.md"))
 
 
-def test_secret_is_masked_and_rotated(tmp_path: Path) -> None:
+def test_secret_is_masked(tmp_path: Path) -> None:
     output = follow(tmp_path, "docs/guide/environment-variables.md")
-    assert re.findall(r"Deploying dev to eu-west-1 with password (\S+)", output) == ["***", "***"]
+    assert re.findall(r"Deploying dev to eu-west-1 with password (\S+)", output) == ["***"]
 
 
 def test_image_is_pushed_and_deployed_by_digest(tmp_path: Path) -> None:
