@@ -6,6 +6,7 @@ Property tests use a few fixed examples; `--hypothesis-profile soak` uses many r
 import gc
 import os
 import signal
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -14,6 +15,7 @@ from hypothesis import HealthCheck, settings
 from tests.support.environment import QUICK_PATH, TOOLS
 from tests.support.process.go_tools import collect_less_garbage
 from tests.support.servers.kube_api import KubeApi, kube_api_server
+from tests.support.suites import SUITES, suite_of
 
 os.environ["PATH"] = QUICK_PATH or os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
 
@@ -26,31 +28,12 @@ settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
 settings.register_profile("soak", _ANYWHERE, max_examples=1_000, derandomize=False)
 settings.load_profile("nyl")
 
-_SLOW_SCENARIOS = (
-    "convergence drivers faults histories kubernetes lifecycle previews promotion recovery runs state stops"
-)
-_SLOW = (
-    "tests/action/",
-    "tests/cli/kubernetes/test_discover_applications.py",
-    "tests/cli/shared/test_github_run.py",
-    "tests/cli/test_update_github.py",
-    "tests/docs/pages/",
-    "tests/scenarios/test_bad_input.py",
-    "tests/scenarios/test_git_processes.py",
-    "tests/scenarios/test_pre_push.py",
-    *(f"tests/scenarios/{name}/" for name in _SLOW_SCENARIOS.split()),
-)
-"""End-to-end tests that run nyl many times each."""
-
 _FIRST = "tests/scenarios/drivers/test_docker.py"
 """Starts first, because it takes a minute. Workers steal from the end of a queue, so its tests share one engine."""
 
-_QUICK_PASSES = "nyl/quick-passes"
-"""The key in pytest's cache for the IDs of the tests that passed in the last quick run."""
-
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--remaining", action="store_true", help="deselect the tests that passed in the last quick run")
+    parser.addoption("--suite", choices=SUITES, help="run only the tests of this suite")
     parser.addoption("--repeat", type=int, default=1, metavar="N", help="run each test N times, to find races")
 
 
@@ -60,28 +43,23 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("repetition", range(count))
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.nodeid.startswith(_SLOW):
-        item.add_marker("slow")
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    suite = config.getoption("suite")
+    deselected = {item for item in items if not _is_selected(item, suite)}
+    config.hook.pytest_deselected(items=list(deselected))
+    items[:] = [item for item in items if item not in deselected]
     items.sort(key=lambda item: not item.nodeid.startswith(_FIRST))
-    # A test asks for its tools while it runs, so only a run shows which tests the quick suite covers.
-    if config.getoption("remaining"):
-        passed = set(config.cache.get(_QUICK_PASSES, []))
-        config.hook.pytest_deselected(items=[item for item in items if item.nodeid in passed])
-        items[:] = [item for item in items if item.nodeid not in passed]
+
+
+def _is_selected(item: pytest.Item, suite: str | None) -> bool:
+    marks = {mark.name for mark in item.iter_markers()}
+    if "linux" in marks and sys.platform != "linux":
+        return False
+    return suite in (None, suite_of(item.nodeid, marks))
 
 
 def pytest_collection_finish() -> None:
     gc.freeze()
-
-
-def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter", config: pytest.Config) -> None:
-    # Each worker sees only its own share of the results.
-    if QUICK_PATH and not hasattr(config, "workerinput"):
-        config.cache.set(_QUICK_PASSES, [report.nodeid for report in terminalreporter.stats.get("passed", ())])
 
 
 def pytest_configure() -> None:

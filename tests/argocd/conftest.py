@@ -1,4 +1,4 @@
-"""Tests against a running Argo CD. `scripts/test --argocd` starts one and runs them."""
+"""Tests against a running Argo CD. `scripts/test --suite argocd` starts one and runs them."""
 
 from collections.abc import Iterator
 from pathlib import Path

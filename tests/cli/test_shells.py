@@ -11,6 +11,8 @@ from tests.support.environment import clean_environment
 from tests.support.manual import code_block
 from tests.support.tools import tool
 
+pytestmark = pytest.mark.tools
+
 COMPLETED = {
     "nyl recon": "nyl reconcile",
     "nyl plan --envi": "nyl plan --environment",

@@ -9,6 +9,8 @@ from tests.support.servers.state_server import StateServer
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.tools
+
 
 @pytest.mark.parametrize("release", since("fc6d777"))
 def test_a_plan_file_applies_its_changes(world: World, states: StateServer, release: str) -> None:

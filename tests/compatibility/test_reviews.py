@@ -12,7 +12,7 @@ from tests.support.worlds.world import World
 since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
 
 
-@pytest.fixture(params=["removing", "replacing"])
+@pytest.fixture(params=["removing", pytest.param("replacing", marks=pytest.mark.tools)])
 def environment(request: pytest.FixtureRequest, world: World) -> str:
     """An environment with a pending destruction: a Command's teardown, or an OpenTofu resource's replacement."""
     if request.param == "replacing":
@@ -24,7 +24,11 @@ def environment(request: pytest.FixtureRequest, world: World) -> str:
 @since_4866eef8
 @pytest.mark.parametrize(
     ("environment", "report"),
-    [("removing", "plan"), ("replacing", "plan"), ("replacing", "stopped")],
+    [
+        ("removing", "plan"),
+        pytest.param("replacing", "plan", marks=pytest.mark.tools),
+        pytest.param("replacing", "stopped", marks=pytest.mark.tools),
+    ],
     indirect=["environment"],
 )
 def test_a_shown_file_allows_its_destruction(world: World, release: str, environment: str, report: str) -> None:

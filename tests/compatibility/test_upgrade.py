@@ -40,6 +40,7 @@ def test_all_state_is_readable(world: World) -> None:
     assert "net-1-2" in world.nyl("get", "outputs", "-e", "dev").stdout
 
 
+@pytest.mark.tools
 def test_the_project_is_valid_and_every_kind_is_current(world: World) -> None:
     helm()
     world.nyl("validate")
@@ -47,6 +48,7 @@ def test_the_project_is_valid_and_every_kind_is_current(world: World) -> None:
     assert {name: each["receipt"] for name, each in units.items()} == dict.fromkeys(UNITS, "current")
 
 
+@pytest.mark.tools
 def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
     helm()
     keys = json.loads((FIXTURE / release / "execution-keys.json").read_text())
@@ -56,6 +58,7 @@ def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
     assert {name: each["executionKey"] for name, each in units.items()} == keys
 
 
+@pytest.mark.tools
 def test_no_unit_executes_again(world: World) -> None:
     helm()
     published = world.refs()["refs/heads/deploy"]
@@ -89,6 +92,7 @@ def test_a_killed_run_is_imported(world: World) -> None:
     assert world.ran() == []
 
 
+@pytest.mark.tools
 def test_a_tree_renders_from_the_vendor_snapshot_and_only_its_catalog_changes(world: World) -> None:
     helm()
 
@@ -110,11 +114,13 @@ def test_republishing_changes_no_workload_claim_or_hook(tmp_path: Path, release:
     assert [path for path in changed if not path.startswith("old/_nyl/")] == []
 
 
+@pytest.mark.tools
 def test_the_vendor_snapshot_is_complete(world: World) -> None:
     helm()
     world.remove("kubernetes/dev.yaml").nyl("vendor", "--check")
 
 
+@pytest.mark.tools
 def test_published_trees_still_belong_to_the_project(world: World) -> None:
     helm()
     path = "applications/shop/web.yaml"

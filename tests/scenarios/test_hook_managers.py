@@ -30,6 +30,7 @@ def assert_pushes_are_checked(world: World, has_input: bool) -> None:
         assert not accepted, output
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("has_input", [True, False])
 def test_husky_rejects_invalid_commits(world: World, has_input: bool) -> None:
     world.pair().commit()
@@ -39,6 +40,7 @@ def test_husky_rejects_invalid_commits(world: World, has_input: bool) -> None:
     assert_pushes_are_checked(world, has_input)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("has_input", [True, False])
 def test_lefthook_rejects_invalid_commits(world: World, has_input: bool) -> None:
     world.pair().write("lefthook.yml", "").commit()

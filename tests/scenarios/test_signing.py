@@ -41,6 +41,7 @@ def require_signatures(world: World, remote: Path, refs: str = "refs/heads/*") -
     hook.chmod(0o755)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("refs", ["refs/heads/*", "*"])
 def test_state_is_signed_after_a_rejection(world: World, refs: str) -> None:
     world.unit("db").environment().commit()
@@ -53,6 +54,7 @@ def test_state_is_signed_after_a_rejection(world: World, refs: str) -> None:
     world.nyl("state", "check", "-e", "dev")
 
 
+@pytest.mark.tools
 def test_a_failing_signer_loses_no_result(world: World) -> None:
     world.unit("db").environment().initialise()
     key = configure_key(world)
@@ -64,6 +66,7 @@ def test_a_failing_signer_loses_no_result(world: World) -> None:
     assert world.ran() == ["db"]
 
 
+@pytest.mark.tools
 def test_the_setting_signs_without_a_rejection_and_checks_the_key_first(world: World) -> None:
     world.unit("db").environment(allowUnprotectedSource=True).initialise().write("nyl.toml", "[git]\nsign = true\n")
     key = configure_key(world)
@@ -91,6 +94,7 @@ def test_only_rejections_about_signatures_start_the_signer(rejection: str, expec
     assert demands_signature(rejection) is expected
 
 
+@pytest.mark.tools
 def test_a_publication_to_another_repository_uses_the_projects_key(world: World) -> None:
     configure_key(world)
     require_signatures(world, world.origin)

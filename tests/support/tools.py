@@ -1,6 +1,6 @@
 """The real tools that tests run: the pinned ones from `scripts/tools`, or else those on PATH.
 
-A test whose tool is missing is skipped. With CI=true it fails. The quick suite skips every test that needs a tool.
+A test whose tool is missing is skipped. With CI=true it fails. The mark `tools` keeps it out of the quick suite.
 """
 
 import os
@@ -68,9 +68,9 @@ def tool(program: str, hint: str = _PINNED) -> Path:
 
 
 def missing(reason: str) -> NoReturn:
-    """Skip the current test, or fail it in CI."""
+    """Skip the current test, or fail it in CI and in the quick suite."""
     if QUICK_PATH:
-        pytest.skip("needs a real tool; run `scripts/test --all`")
+        pytest.fail("The quick suite has no tools. Add `@pytest.mark.tools` to this test.")
     if os.environ.get("CI") == "true":
         pytest.fail(reason)
     pytest.skip(reason)

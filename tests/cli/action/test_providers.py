@@ -6,6 +6,8 @@ import subprocess
 from contextlib import chdir
 from pathlib import Path
 
+import pytest
+
 from nyl.cli.action.providers import cached_providers
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
@@ -13,6 +15,7 @@ from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
 
+@pytest.mark.tools
 def test_only_locked_providers_are_saved_and_restored(world: World) -> None:
     world.environment().write("a/main.tf", 'resource "random_id" "a" { byte_length = 1 }\n')
     subprocess.run([tofu(), "init"], cwd=world.root / "a", env=world.environ, check=True, capture_output=True)

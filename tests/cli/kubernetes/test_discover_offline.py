@@ -8,6 +8,8 @@ from tests.support.kubernetes.adoption import adopt, application, config_map
 from tests.support.servers.http_git import serve
 from tests.support.tools import tool
 
+pytestmark = pytest.mark.tools
+
 CHART = "apiVersion: v2\nname: app\nversion: 1.0.0\n"
 
 

@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from tests.support.kubernetes.adoption import adopt, application, by_name, config_map, rendered
@@ -34,6 +35,7 @@ def native(world: World, directory: Path, *commands: str) -> list[dict[str, Any]
     return by_name(list(yaml.safe_load_all(done.stdout)))
 
 
+@pytest.mark.tools
 def test_helm_values_are_layered_as_in_argo_cd(world: World) -> None:
     tool("helm")
     world.write("chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n").write(
@@ -62,6 +64,7 @@ def test_helm_values_are_layered_as_in_argo_cd(world: World) -> None:
     )
 
 
+@pytest.mark.tools
 def test_remote_charts_read_values_from_the_chart_and_from_another_source(world: World) -> None:
     tool("helm")
     world.write("values/web.yaml", "b: repository\nc: repository\n").commit()
@@ -80,6 +83,7 @@ def test_remote_charts_read_values_from_the_chart_and_from_another_source(world:
         assert tree[name][1][0]["data"] == {"values": '{"a":"chart","b":"repository","c":"inline"}'}
 
 
+@pytest.mark.tools
 def test_kustomize_overrides_equal_kustomize_edit(world: World) -> None:
     tool("kustomize")
     world.write("plain/web.yaml", DEPLOYMENT).write("plain/kustomization.yaml", "resources: [web.yaml]\n")
@@ -130,6 +134,7 @@ def test_a_directory_has_the_files_that_argo_cd_reads(world: World) -> None:
     assert tree["flat"][1][0]["data"] == {"text": "{{ x }}"}
 
 
+@pytest.mark.tools
 def test_only_a_plugin_that_runs_kustomize_build_is_converted(world: World) -> None:
     tool("kustomize")
     commands = {"helm": "kustomize build --enable-helm", "envsubst": "kustomize build | envsubst"}
@@ -142,6 +147,7 @@ def test_only_a_plugin_that_runs_kustomize_build_is_converted(world: World) -> N
     assert [result["status"] for result in results.values()] == ["converted", "skipped", "skipped"]
 
 
+@pytest.mark.tools
 def test_a_tag_is_not_read_from_the_working_tree(world: World) -> None:
     tool("kustomize")
     world.write("app/a.yaml", config_map("old")).write("app/kustomization.yaml", "resources: [a.yaml]\n").commit()

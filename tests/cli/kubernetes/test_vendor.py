@@ -51,6 +51,7 @@ def test_a_file_that_is_not_the_one_of_the_digest_ends_with_exit_1(project: Worl
     assert not (project.project / "vendor").exists()
 
 
+@pytest.mark.tools
 def test_a_vendored_chart_renders_offline_with_its_values_files(project: World) -> None:
     helm()
     path = "applications/platform/web.yaml"

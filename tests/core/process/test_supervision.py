@@ -63,6 +63,7 @@ def test_a_tool_killed_after_exec_is_not_restarted(tmp_path: Path) -> None:
     assert (tmp_path / "log").read_text() == "ran\n"
 
 
+@pytest.mark.tools
 def test_ctrl_c_does_not_fail_the_version_check_of_gitpython(tmp_path: Path) -> None:
     git = tmp_path / "interrupted-git"
     git.write_text(f"#!{sys.executable}\nimport os, sys\nos.kill(0, 2)\nos.execv({str(tool('git'))!r}, sys.argv)\n")

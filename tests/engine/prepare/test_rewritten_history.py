@@ -46,6 +46,7 @@ def test_a_scripts_teardown_never_uses_another_commit_unasked(world: World) -> N
     assert world.report(*teardown, "--source", "HEAD~", cwd=clone).verdicts() == {"db": "removed"}
 
 
+@pytest.mark.tools
 def test_a_module_is_torn_down_with_a_commit_that_has_its_files(world: World) -> None:
     tools.tofu()
     spec = {"source": {"path": "disk"}, "backend": {"path": str(world.tmp / "disk.tfstate")}}
@@ -69,6 +70,7 @@ def test_a_substitute_must_be_a_commit_that_the_environment_may_run(world: World
     assert ("NYL-SOURCE-MISSING" in verify(world, clone, exits=0 if is_allowed else 1)) is not is_allowed
 
 
+@pytest.mark.tools
 def test_a_source_field_follows_its_rewritten_revision(world: World) -> None:
     tools.tofu()
     spec = {"source": {"path": "disk", "revision": "modules"}, "backend": {"path": str(world.tmp / "disk.tfstate")}}

@@ -21,6 +21,8 @@ from tests.support.kubernetes.session import Site
 from tests.support.kubernetes.tools import helm, tool_path
 from tests.support.servers.chart_server import ChartServer, chart_server
 
+pytestmark = pytest.mark.tools
+
 SECRET = b"apiVersion: v1\nkind: Secret\nmetadata: {name: remote}\n"
 RELEASE = """\
 apiVersion: k8s.nyl/v1

@@ -29,6 +29,7 @@ def cached(directory: Path) -> int:
         return int(connection.execute("select count(*) from entries where namespace like 'helm-%'").fetchone()[0])
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("version", HELM_VERSIONS)
 @pytest.mark.parametrize(
     "expression",
@@ -54,6 +55,7 @@ def test_a_chart_of_random_values_or_the_time_is_found_and_its_template_named(
     assert "in web/templates/config.yaml, because" in caught.value.diagnostic.message
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     "expression",
     [
@@ -70,6 +72,7 @@ def test_a_chart_that_only_mentions_such_functions_renders(tmp_path: Path, expre
     assert len(found.manifests) == 1
 
 
+@pytest.mark.tools
 def test_a_part_in_an_archive_is_looked_into(tmp_path: Path) -> None:
     part = packed("part", with_text('now | date "2006"'))
     files = {**below("charts/web", chart_files("web", {})), "charts/web/charts/part-1.2.3.tgz": part}
@@ -78,6 +81,7 @@ def test_a_part_in_an_archive_is_looked_into(tmp_path: Path) -> None:
     assert "web/charts/web/templates/config.yaml" in caught.value.diagnostic.message
 
 
+@pytest.mark.tools
 def test_a_chart_is_rendered_once_for_what_decides_its_output(tmp_path: Path) -> None:
     files = below("charts/web", chart_files("web"))
     chart = helm_chart("web", values={"text": "a"})
@@ -95,6 +99,7 @@ def test_a_chart_is_rendered_once_for_what_decides_its_output(tmp_path: Path) ->
     assert cached(tmp_path) == 8
 
 
+@pytest.mark.tools
 def test_another_helm_is_another_identity(tmp_path: Path) -> None:
     one, same, other = (helm_identity({"PATH": tool_path(helm(each))}) for each in ("helm3", "helm3", "helm4"))
     assert "" != one == same != other
@@ -114,6 +119,7 @@ def test_a_missing_helm_is_reported_with_what_to_install(tmp_path: Path) -> None
     assert "Helm 3.17 or newer, or Helm 4" in caught.value.diagnostic.fix
 
 
+@pytest.mark.tools
 def test_the_order_of_values_does_not_matter(tmp_path: Path) -> None:
     files = below("charts/web", chart_files("web"))
     expand(tmp_path, files, helm_chart("web", values={"text": "a", "more": 1}))
@@ -121,6 +127,7 @@ def test_the_order_of_values_does_not_matter(tmp_path: Path) -> None:
     assert cached(tmp_path) == 1
 
 
+@pytest.mark.tools
 def test_a_location_for_temporary_files_that_is_deleted_is_reported_as_such(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -130,6 +137,7 @@ def test_a_location_for_temporary_files_that_is_deleted_is_reported_as_such(
     assert "TMPDIR" in caught.value.diagnostic.fix
 
 
+@pytest.mark.tools
 def test_nothing_is_left_of_what_was_written_for_helm(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     import tempfile
 
@@ -177,6 +185,7 @@ def test_repeat_renders_reverse_the_order_of_one_map() -> None:
     assert reverse_map_order(text % ("", "")) == text % (" | reverse", " | reverse")
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("version", HELM_VERSIONS)
 @pytest.mark.parametrize(
     ("text", "rendered", "calls"),
@@ -203,6 +212,7 @@ def test_only_executed_calls_cause_repeat_renders(
     assert helm.call_count == calls
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("source", ['"{{ uuidv4 }}"', '(.Files.Get "files/id")', ".Values.id"])
 def test_random_values_passed_to_tpl_are_rejected(tmp_path: Path, source: str) -> None:
     files = chart("{{ tpl " + source + " . | quote }}")

@@ -17,6 +17,8 @@ from tests.support.kubernetes.charts import MemoryTree, below, chart_files, pack
 from tests.support.kubernetes.tools import HELM_VERSIONS
 from tests.support.servers.chart_server import chart_server
 
+pytestmark = pytest.mark.tools
+
 
 def reported(path: Path, files: dict[str, str | bytes], *arguments: object, **options: object) -> tuple[str, str]:
     """Code and message of the error that an expansion ends with."""

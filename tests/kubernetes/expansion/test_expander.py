@@ -12,6 +12,8 @@ from tests.kubernetes.expansion.building import component, expand, expander, hel
 from tests.support.kubernetes.charts import CONFIG_MAP, MemoryTree, below, chart_files
 from tests.support.kubernetes.tools import HELM_VERSIONS
 
+pytestmark = pytest.mark.tools
+
 PLAIN = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "plain"}}
 NESTED = """\
 apiVersion: k8s.nyl/v1

@@ -33,6 +33,7 @@ def kustomize(path: str) -> Manifest:
     )
 
 
+@pytest.mark.tools
 def test_an_overlay_depends_only_on_the_files_it_uses(tmp_path: Path) -> None:
     result = expand(tmp_path, {**FILES, "prod/README.md": ""}, kustomize("prod"))
     (config,) = result.manifests
@@ -43,6 +44,7 @@ def test_an_overlay_depends_only_on_the_files_it_uses(tmp_path: Path) -> None:
     assert changed.value["data"]["motd"] == "new"
 
 
+@pytest.mark.tools
 def test_remote_resources_are_cached_artifacts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     other = committed(tmp_path / "other", FILES)
     with chart_server(tmp_path) as server:
@@ -73,6 +75,7 @@ def test_git_urls_follow_kustomize_syntax(url: str, repository: str, directory: 
     assert (reference.base, reference.name, reference.version) == (repository, directory, "v1")
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("text", "code", "message"),
     [
@@ -108,6 +111,7 @@ def render(directory: Path, templates: list[str], *patches: tuple[str, Any], **m
     return expand(directory, below("charts/web", files), document)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     "patch",
     [
@@ -123,6 +127,7 @@ def test_a_patch_changes_only_its_targets(tmp_path: Path, patch: Any) -> None:
     assert [item.provenance[2:] for item in result] == [("patched by spec.patches[0]",)] * 4 + [()]
 
 
+@pytest.mark.tools
 def test_patches_can_remove_random_data(tmp_path: Path) -> None:
     templates = [pod(f"name: {name}", "{{ uuidv4 }}") for name in "ab"]
     drop, pin = ("a", {"$patch": "delete"}), ("b", {"spec": {"containers": [{"name": "a", "image": "x"}]}})
@@ -131,6 +136,7 @@ def test_patches_can_remove_random_data(tmp_path: Path) -> None:
         render(tmp_path, templates, drop)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("patch", [("typo", {}), ("*", {}), ("a", "text"), ("a", [{"op": "remove", "path": "/x"}])])
 def test_a_patch_that_does_not_apply_is_an_error(tmp_path: Path, patch: tuple[str, Any]) -> None:
     with pytest.raises(NylError, match=r"web.yaml:5: cannot apply `spec.patches\[0\]`") as caught:
@@ -138,12 +144,14 @@ def test_a_patch_that_does_not_apply_is_an_error(tmp_path: Path, patch: tuple[st
     assert caught.value.diagnostic.code.value == "NYL-PATCH-FAILED"
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(("name", "objects", "warnings"), [("check", 2, 0), ("check-{{ uuidv4 }}", 1, 1)])
 def test_test_hooks_are_omitted_only_if_they_vary(tmp_path: Path, name: str, objects: int, warnings: int) -> None:
     result = render(tmp_path, [pod("name: a"), pod(f"name: {name}, annotations: {{helm.sh/hook: test}}")])
     assert (len(result.manifests), len(result.warnings)) == (objects, warnings)
 
 
+@pytest.mark.tools
 def test_the_last_duplicate_key_wins_with_a_warning(tmp_path: Path) -> None:
     result = render(tmp_path, [pod("name: a, name: b")])
     (warning,) = result.warnings
@@ -151,6 +159,7 @@ def test_the_last_duplicate_key_wins_with_a_warning(tmp_path: Path) -> None:
     assert "'name' in web/templates/0.yaml" in warning.message
 
 
+@pytest.mark.tools
 def test_objects_inherit_annotations_that_they_do_not_set(tmp_path: Path) -> None:
     result = render(tmp_path, [pod("name: a"), pod("name: b, annotations: {wave: '2'}")], annotations={"wave": "-1"})
     assert [item.annotation("wave") for item in result.manifests] == ["-1", "2"]

@@ -74,6 +74,7 @@ def chart(origin: Origin, version: str, name: str = "charts/web") -> Manifest:
     return helm_chart({"repository": f"git+{origin.url}", "name": name, "version": version})
 
 
+@pytest.mark.tools
 def test_a_chart_is_read_at_its_tag_or_commit(tmp_path: Path, origin: Origin) -> None:
     first = origin.commit(below("charts/web", chart_files("web")))
     origin.git("tag", "v1")
@@ -87,12 +88,14 @@ def test_a_chart_is_read_at_its_tag_or_commit(tmp_path: Path, origin: Origin) ->
     assert expand(tmp_path, *wanted, offline=True).manifests == found.manifests[:3]
 
 
+@pytest.mark.tools
 def test_a_chart_at_the_root_of_a_repository(tmp_path: Path, origin: Origin) -> None:
     origin.commit(chart_files("web"))
     origin.git("tag", "v1")
     assert len(expand(tmp_path, chart(origin, "v1", ".")).manifests) == 1
 
 
+@pytest.mark.tools
 def test_a_moved_tag_is_followed_only_with_refresh(tmp_path: Path, origin: Origin) -> None:
     origin.commit(below("charts/web", chart_files("web")))
     origin.git("tag", "v1")
@@ -103,6 +106,7 @@ def test_a_moved_tag_is_followed_only_with_refresh(tmp_path: Path, origin: Origi
     assert expand(tmp_path, chart(origin, "v1"), refresh=True).manifests[0].value["data"] == {"text": "later"}
 
 
+@pytest.mark.tools
 def test_a_branch_is_not_a_version(tmp_path: Path, origin: Origin) -> None:
     origin.commit(below("charts/web", chart_files("web")))
     code, message = refused(tmp_path, chart(origin, "main"))
@@ -110,6 +114,7 @@ def test_a_branch_is_not_a_version(tmp_path: Path, origin: Origin) -> None:
     assert "'main', which is not a tag in the repository" in message
 
 
+@pytest.mark.tools
 def test_a_missing_chart_is_reported(tmp_path: Path, origin: Origin) -> None:
     commit = origin.commit({"README.md": "x"})
     code, message = refused(tmp_path, chart(origin, commit))
@@ -117,6 +122,7 @@ def test_a_missing_chart_is_reported(tmp_path: Path, origin: Origin) -> None:
     assert refused(tmp_path, chart(origin, "0" * 40))[0] == "NYL-SOURCE-MISSING"
 
 
+@pytest.mark.tools
 def test_a_tree_with_names_that_lead_out_of_the_chart_is_rejected(tmp_path: Path, origin: Origin) -> None:
     origin.commit(below("charts/web", chart_files("web")))
     evil = origin.git("hash-object", "-w", "charts/web/values.yaml")
@@ -130,6 +136,7 @@ def test_a_tree_with_names_that_lead_out_of_the_chart_is_rejected(tmp_path: Path
     assert "../evil.yaml" in message
 
 
+@pytest.mark.tools
 def test_a_symlink_in_a_chart_is_rejected(tmp_path: Path, origin: Origin) -> None:
     (origin.folder / "charts/web").mkdir(parents=True)
     (origin.folder / "charts/web/values.yaml").symlink_to("/etc/passwd")

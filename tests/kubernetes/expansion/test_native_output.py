@@ -22,6 +22,8 @@ from tests.support.kubernetes.charts import CONFIG_MAP, MemoryTree, below, chart
 from tests.support.kubernetes.tools import HELM_VERSIONS, helm, tool_path
 from tests.support.servers.chart_server import ChartServer, chart_server
 
+pytestmark = pytest.mark.tools
+
 ALL_VALUES = CONFIG_MAP.replace(".Values.text", ".Values | toJson")
 NOTHING = ExpansionContext(ExpansionProject(MemoryTree({}), ""), "web")
 

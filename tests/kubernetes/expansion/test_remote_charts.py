@@ -18,6 +18,8 @@ from tests.support.kubernetes.charts import MemoryTree, chart_files, packed
 from tests.support.kubernetes.tools import HELM_VERSIONS
 from tests.support.servers.chart_server import ChartServer, chart_server
 
+pytestmark = pytest.mark.tools
+
 SECRET = (
     b"apiVersion: v1\nkind: Secret\nmetadata: {name: one}\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: two}\n"
 )

@@ -107,11 +107,13 @@ def _read_by_kubectl(text: str, directory: Path) -> Any:
     return found
 
 
+@pytest.mark.tools
 def test_kubectl_reads_every_string_as_it_was(tmp_path: Path) -> None:
     fields = {"x": _TEXTS, "m": {f"{text}k": text for text in _TEXTS}}
     assert _read_by_kubectl(_bytes(**fields).decode(), tmp_path) == {**_HEAD, **fields}
 
 
+@pytest.mark.tools
 def test_yaml_is_read_as_kubectl_reads_it(tmp_path: Path) -> None:
     # kubectl turns numbers beyond 64 bits into floats, of which nyl keeps every digit.
     words = [text for text in _WORDS if text[0] not in "-?:#@`%&*!|>[]{},.'\"" and not text.endswith(":")]

@@ -33,6 +33,7 @@ _FOREIGN = ("argoproj.io/", "example.com/")
 each_tree = pytest.mark.parametrize(("example", "target"), TREES)
 
 
+@pytest.mark.tools
 @each_tree
 def test_an_example_renders_to_its_golden_tree(tmp_path: Path, example: str, target: str) -> None:
     assert ExampleWorld(tmp_path, example).carry().tree(target) == files_under(golden(example, target))
@@ -48,6 +49,7 @@ def test_kubernetes_takes_every_object(example: str, target: str) -> None:
     assert checked > 3
 
 
+@pytest.mark.tools
 @each_tree
 def test_kustomize_reads_every_directory_as_it_is(tmp_path: Path, example: str, target: str) -> None:
     by_directory: dict[str, dict[str, str]] = {}
@@ -65,6 +67,7 @@ def test_plain_objects_match_the_source() -> None:
     assert workloads("kubernetes-plain", "production") == expected(texts, "shop")
 
 
+@pytest.mark.tools
 def test_charts_match_helms_output() -> None:
     directory = EXAMPLES / "kubernetes-helm"
     probe = directory / "components/example.com/v1/Probe"
@@ -118,6 +121,7 @@ def test_a_tree_is_the_same_for_everybody(tmp_path: Path, example: str, target: 
     assert files_under(other.out / target) == world.carry().tree(target)
 
 
+@pytest.mark.tools
 @each_tree
 @pytest.mark.parametrize("concurrency", [1, 8])
 def test_a_tree_is_the_same_at_any_parallelism(tmp_path: Path, example: str, target: str, concurrency: int) -> None:

@@ -13,6 +13,8 @@ from tests.support.kubernetes.session import Site
 from tests.support.kubernetes.tools import helm, tool_path
 from tests.support.servers.chart_server import ChartServer, chart_server
 
+pytestmark = pytest.mark.tools
+
 SETTINGS = "platform/web/configmap/web/shop.yaml"
 RELEASE = """\
 apiVersion: k8s.nyl/v1

@@ -29,11 +29,20 @@ def site(tmp_path: Path, document: str, files: dict[str, str]) -> Site:
         (SECRET, {}),
         (STRIPPED, {}),
         (f"apiVersion: {VALUE}\nkind: {VALUE}\n{METADATA}", {}),
-        (CHART, {"chart/Chart.yaml": "{apiVersion: v2, name: a, version: 1.0.0}", "chart/templates/s.yaml": SECRET}),
-        (KUSTOMIZE, {"overlay/kustomization.yaml": "resources: [s.yaml]", "overlay/s.yaml": SECRET}),
-        (
+        pytest.param(
+            CHART,
+            {"chart/Chart.yaml": "{apiVersion: v2, name: a, version: 1.0.0}", "chart/templates/s.yaml": SECRET},
+            marks=pytest.mark.tools,
+        ),
+        pytest.param(
+            KUSTOMIZE,
+            {"overlay/kustomization.yaml": "resources: [s.yaml]", "overlay/s.yaml": SECRET},
+            marks=pytest.mark.tools,
+        ),
+        pytest.param(
             KUSTOMIZE,
             {"overlay/kustomization.yaml": "secretGenerator: [{name: a, envs: [env]}]", "overlay/env": f"A={VALUE}"},
+            marks=pytest.mark.tools,
         ),
     ],
     ids=["secret", "without metadata", "all fields", "chart", "kustomization", "generator"],

@@ -21,6 +21,8 @@ from nyl.state.model.documents import Hold
 from tests.report.html.reports import NOW, environment, large, small, status
 from tests.support import tools
 
+pytestmark = pytest.mark.tools
+
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 

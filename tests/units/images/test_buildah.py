@@ -12,6 +12,8 @@ from tests.support.servers.image_registry import ImageRegistry
 from tests.units.images.bench import ImageBench, job, receipt
 from tests.units.images.stub import with_buildah
 
+pytestmark = pytest.mark.tools
+
 BUILT = f"sha256:{'1' * 64}"
 ALWAYS = "--force-rm --identity-label=false --timestamp 0 --ignorefile STAGED/build/Dockerfile.dockerignore "
 FILES = ALWAYS + "--file STAGED/build/Dockerfile --iidfile ID"

@@ -11,6 +11,8 @@ from nyl.units.outcomes import Failed, FailureCategory
 from tests.units.images.bench import ImageBench, job
 from tests.units.images.stub import BUILDX, with_stub
 
+pytestmark = pytest.mark.tools
+
 
 @pytest.mark.parametrize(
     ("fields", "options"),

@@ -6,6 +6,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from nyl.units.conformance import (
     aftercare_problems,
     driver_problems,
@@ -17,6 +19,8 @@ from nyl.units.conformance.trials import ToolFault
 from nyl.units.driver import ResolvedUnit
 from nyl.units.images.driver import OciImageDriver
 from tests.units.images.bench import ImageBench
+
+pytestmark = pytest.mark.tools
 
 
 def unit(image: ImageBench, **fields: Any) -> ResolvedUnit:

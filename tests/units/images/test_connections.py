@@ -44,6 +44,7 @@ def respond(front: RegistryFront, method: str, status: int, headers: dict[str, s
     return paths
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(("wait", "tries"), [("soon", 3), ("3600", 1), ("Fri, 01 Jan 2100 00:00:00 GMT", 1)])
 def test_a_temporary_tag_error_is_retryable(image: ImageBench, front: RegistryFront, wait: str, tries: int) -> None:
     requests = respond(front, "PUT", 503, {"Retry-After": wait})
@@ -51,6 +52,7 @@ def test_a_temporary_tag_error_is_retryable(image: ImageBench, front: RegistryFr
     assert len(requests) == tries
 
 
+@pytest.mark.tools
 def test_a_timeout_interrupts_retry_after(image: ImageBench, front: RegistryFront) -> None:
     requests = respond(front, "GET", 429, {"Retry-After": "50"})
     image.seconds = 1
@@ -58,6 +60,7 @@ def test_a_timeout_interrupts_retry_after(image: ImageBench, front: RegistryFron
     assert len(requests) == 1
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 def test_redirects_are_followed_without_credentials(image: ImageBench, front: RegistryFront, method: str) -> None:
     front.users = {"user": "valid"}
@@ -70,12 +73,14 @@ def test_redirects_are_followed_without_credentials(image: ImageBench, front: Re
         assert "HTTP 401" in image.failed(tags=["other"], **BUILDX).message
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(("location", "message"), [("{path}", "more than 10 times"), ("http://[", "invalid URL")])
 def test_invalid_redirects_are_reported(image: ImageBench, front: RegistryFront, location: str, message: str) -> None:
     respond(front, "GET", 307, {"Location": location})
     assert message in image.failed(**BUILDX).message
 
 
+@pytest.mark.tools
 def test_each_builder_uses_its_own_login(image: ImageBench, front: RegistryFront) -> None:
     front.users, front.bearer = {"user": "valid"}, True
     auths = {front.host: INVALID, f"{front.host}/team": VALID}
@@ -107,6 +112,7 @@ def status(image: ImageBench, builder: str) -> int:
         return response.status_code
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("builder", "file", "text"),
     [
@@ -127,6 +133,7 @@ class _NotFound(BaseHTTPRequestHandler):
         self.send_error(404)
 
 
+@pytest.mark.tools
 def test_https_uses_certs_d_and_accepts_any_certificate_on_localhost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,8 @@ from tests.support.servers.registry_front import RegistryFront
 from tests.units.images.bench import ImageBench, receipt
 from tests.units.images.stub import BUILDX, with_stub
 
+pytestmark = pytest.mark.tools
+
 At = Callable[[str], ImageBench]
 
 

@@ -4,10 +4,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from nyl.units.outcomes import Verified
 from tests.support.servers.image_registry import ImageRegistry, collect_garbage, started
 from tests.support.servers.registry_front import RegistryFront
 from tests.units.images.bench import ImageBench, receipt
+
+pytestmark = pytest.mark.tools
 
 
 def test_an_image_is_pushed_and_its_artifact_reports_where(image: ImageBench, registry: ImageRegistry) -> None:

@@ -19,6 +19,8 @@ from tests.support.servers.registry_front import RegistryFront, registry_front
 from tests.units.images.bench import NO_RECEIPT, ImageBench, receipt
 from tests.units.images.stub import BUILDX, pushes, with_stub
 
+pytestmark = pytest.mark.tools
+
 SECRETS = {"user": "alice", "password": "correct horse: battery"}
 At = Callable[[str], ImageBench]
 

@@ -10,6 +10,8 @@ from nyl.units.outcomes import Failed
 from tests.support.servers.image_registry import ImageRegistry
 from tests.units.images.bench import ImageBench, job
 
+pytestmark = pytest.mark.tools
+
 IGNORE = """
 # what buildah and Docker agree on
 *.md

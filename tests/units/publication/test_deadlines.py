@@ -51,6 +51,7 @@ def publishes(publisher: Publisher) -> None:
     assert publisher.publish()["commit"] == publisher.world.head()
 
 
+@pytest.mark.tools
 def test_a_slow_helm_ends_with_the_time_of_the_unit(publisher: Publisher) -> None:
     world = publisher.world
     for path, text in below("charts/cache", chart_files("cache")).items():

@@ -11,6 +11,7 @@ from tests.support.servers.kube_api import ADMIN, CONTEXT, GUEST
 from tests.units.building import Bench
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("namespaces", "verbs", "requests"),
     [(1, ["list"], 1), (2, None, 1), (2, ["get", "list", "watch"], 2), (2, ["get"], 8)],

@@ -13,6 +13,8 @@ from tests.support.kubernetes.tools import kubectl, tool_path
 from tests.support.servers.kube_api import CONTEXT, GUEST, KubeApi, reserved_port
 from tests.units.publication.teardown_bench import TeardownBench
 
+pytestmark = pytest.mark.tools
+
 OBSERVE = {"strategy": "observe"}
 PATIENT = {"strategy": "observe", "duration": "20s"}
 GONE = "observed: 2 Applications (argocd/api, argocd/web) are gone"

@@ -30,6 +30,7 @@ def test_a_missing_kubectl_is_a_warning(bench, tmp_path):
     assert "install kubectl, then record the result with `nyl verify -e dev --unit kubernetes`" in warning(bench)
 
 
+@pytest.mark.tools
 def test_a_missing_permission_and_an_unreachable_cluster_are_warnings(bench, kube_api):
     bench.context.variables = {**bench.context.variables, "PATH": tool_path(kubectl())}
     Applications(kube_api, bench.kubeconfig)

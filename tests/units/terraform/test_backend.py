@@ -15,6 +15,8 @@ from nyl.units.terraform.workdir import prepared
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 
+pytestmark = pytest.mark.tools
+
 PET = LOCAL + 'resource "random_pet" "pet" {}\n'
 LOCK = "infra/db/.terraform.lock.hcl"
 

@@ -3,9 +3,13 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from nyl.units.outcomes import Failed, Removed, Succeeded, Verified
 from tests.units.terraform.modules import LOCAL, SIZED, Module, waits
 from tests.units.terraform.test_native import run
+
+pytestmark = pytest.mark.tools
 
 NAMED = 'resource "terraform_data" "box" {\n  input = terraform.workspace\n}\n'
 

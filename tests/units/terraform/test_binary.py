@@ -23,6 +23,7 @@ def unfit(outcome: object) -> str:
     return outcome.message
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("wrapper", [NOISY, SWALLOWING])
 def test_a_wrapper_is_passed_over_for_the_tool_later_on_path(either: Module, wrapper: str) -> None:
     first = either.tool(wrapper)
@@ -34,6 +35,7 @@ def test_a_wrapper_is_passed_over_for_the_tool_later_on_path(either: Module, wra
     assert "[command]" not in either.text
 
 
+@pytest.mark.tools
 def test_a_wrapper_is_skipped_for_the_tool_next_to_it(module: Module) -> None:
     first = module.tool(NOISY)
     first.with_name(f"{first.name}-bin").symlink_to(module.real)
@@ -41,23 +43,27 @@ def test_a_wrapper_is_skipped_for_the_tool_next_to_it(module: Module) -> None:
     assert "[command]" not in module.text
 
 
+@pytest.mark.tools
 def test_a_wrapper_without_the_tool_is_rejected_with_the_setting_to_disable(module: Module) -> None:
     module.tool(NOISY)
     assert "terraform_wrapper: false" in unfit(module.apply(size=1))
     assert not module.state.exists()
 
 
+@pytest.mark.tools
 def test_a_script_that_changes_the_exit_code_of_a_plan_is_rejected_before_the_apply(module: Module) -> None:
     module.tool(SWALLOWING)
     assert "changes the exit code" in unfit(module.apply(size=1))
     assert not module.state.exists()
 
 
+@pytest.mark.tools
 def test_a_script_that_hands_everything_on_will_do(module: Module) -> None:
     module.tool(QUIET)
     assert isinstance(module.apply(size=1), Succeeded)
 
 
+@pytest.mark.tools
 def test_directories_of_path_that_are_not_absolute_do_not_count(module: Module) -> None:
     module.admit(PATH=f":.:{module.bin}")
     module.write("not terraform", "terraform").chmod(0o755)
@@ -65,6 +71,7 @@ def test_directories_of_path_that_are_not_absolute_do_not_count(module: Module) 
     module.applied(size=1)
 
 
+@pytest.mark.tools
 def test_a_machine_without_the_tool_reports_it(module: Module) -> None:
     module.admit(PATH="/nowhere")
     reported = module.apply(size=1)
@@ -110,6 +117,7 @@ def test_version_managers_directories_are_searched(tmp_path: Path, program: str,
     assert list(installed_versions(program, "1.5.7", {"PATH": "", variable: str(root)})) == [executable]
 
 
+@pytest.mark.tools
 def test_the_required_version_is_found_later_on_path_also_by_a_provisioner(module: Module, tmp_path: Path) -> None:
     other = install(tmp_path / "other/terraform", tools.tofu())  # a second real executable, whose version differs
     module.admit(PATH=f"{other.parent}:{module.bin}:{SYSTEM_PATH}")
@@ -119,6 +127,7 @@ def test_the_required_version_is_found_later_on_path_also_by_a_provisioner(modul
     assert module.apply(size=1) == Succeeded(versions={"terraform": module.version})
 
 
+@pytest.mark.tools
 def test_the_required_version_is_found_behind_a_shim_that_selects_none(module: Module, tmp_path: Path) -> None:
     (module.bin / "terraform").unlink()
     install(module.bin / "terraform", install(tmp_path / "tfenv/bin/terraform"))
@@ -127,6 +136,7 @@ def test_the_required_version_is_found_behind_a_shim_that_selects_none(module: M
     assert module.apply(size=1) == Succeeded(versions={"terraform": module.version})
 
 
+@pytest.mark.tools
 def test_a_missing_version_fails_before_init_and_lists_the_others(module: Module, tmp_path: Path) -> None:
     other = install(tmp_path / "Terraform/1.2.3/terraform")
     module.context.runner_variables = {"TENV_ROOT": str(tmp_path), "GITHUB_ACTIONS": "true"}
@@ -139,6 +149,7 @@ def test_a_missing_version_fails_before_init_and_lists_the_others(module: Module
     assert module.text == ""
 
 
+@pytest.mark.tools
 def test_a_program_that_starts_another_version_in_the_module_does_not_apply(module: Module) -> None:
     module.spec["version"] = module.version
     reported = '{"terraform_version": "9.9.9", "resource_changes": [], "applyable": true}'
@@ -147,6 +158,7 @@ def test_a_program_that_starts_another_version_in_the_module_does_not_apply(modu
     assert not module.state.exists()
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("pinned", [False, True])
 def test_a_shim_selects_the_version_by_module_directory(module: Module, pinned: bool) -> None:
     selected = terraform_version(tools.tofu())  # a second real executable, whose version differs
@@ -157,6 +169,7 @@ def test_a_shim_selects_the_version_by_module_directory(module: Module, pinned: 
     assert module.apply(size=1) == Succeeded(versions={"terraform": selected})
 
 
+@pytest.mark.tools
 def test_the_nearest_version_file_outside_the_root_is_the_default_version(module: Module) -> None:
     module.write("0.0.1", ".terraform-version")
     module.applied(size=1)
@@ -167,12 +180,14 @@ def test_the_nearest_version_file_outside_the_root_is_the_default_version(module
     assert "but infra/.terraform-version specifies 0.0.2" in module.warnings
 
 
+@pytest.mark.tools
 def test_a_failing_shim_is_not_replaced_by_another_version(module: Module) -> None:
     module.tool("#!/bin/sh\necho 1.2.3 is not installed >&2\nexit 1\n")
     module.admit(PATH=f"{module.bin}:{module.real.parent}:{SYSTEM_PATH}")
     assert "1.2.3 is not installed" in unfit(module.apply(size=1))
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("printed", ["", "null", "[]", "{}", '{"terraform_version": 3}', "not json", "\\xff"])
 def test_a_program_that_does_not_report_its_version_is_rejected(module: Module, printed: str) -> None:
     module.tool(f"#!/bin/sh\nprintf '{printed}'\n")

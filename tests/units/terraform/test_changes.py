@@ -210,15 +210,18 @@ def trusts_what_it_knows(module: Module, approved: str | None = None, size: int 
     return True
 
 
+@pytest.mark.tools
 def test_a_known_module_is_not_queried_again(known: Module) -> None:
     assert trusts_what_it_knows(known)
 
 
+@pytest.mark.tools
 def test_a_file_that_changed_makes_another_module(known: Module) -> None:
     known.write(LOCAL + SIZED + COMPUTED + "\n")
     assert not trusts_what_it_knows(known)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("name", "text"),
     [
@@ -240,6 +243,7 @@ def test_a_file_that_makes_an_output_sensitive_is_noticed_before_the_apply(
     assert module.resources()["box"]["attributes"]["output"]["value"] == 1
 
 
+@pytest.mark.tools
 def test_a_file_elsewhere_that_a_file_of_the_module_links_to_makes_another_module(
     module: Module, tmp_path: Path
 ) -> None:
@@ -256,6 +260,7 @@ def test_a_file_elsewhere_that_a_file_of_the_module_links_to_makes_another_modul
     assert "as sensitive" in rejected.message
 
 
+@pytest.mark.tools
 def test_units_of_one_known_module_are_each_held_to_what_they_declare(module: Module, tmp_path: Path) -> None:
     module.context.shared = tmp_path / "shared"
     module.write(LOCAL + SIZED + COMPUTED)
@@ -269,6 +274,7 @@ def test_units_of_one_known_module_are_each_held_to_what_they_declare(module: Mo
     assert len(list((module.context.cache / "terraform" / "modules").iterdir())) == 1
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("name", "value"),
     [
@@ -286,11 +292,13 @@ def test_admitted_variables_work_with_a_known_module_too(known: Module, tmp_path
     assert known.applied(size=3) == {"size": 3}
 
 
+@pytest.mark.tools
 def test_an_approved_change_and_an_empty_one_are_always_inspected(known: Module) -> None:
     assert not trusts_what_it_knows(known, size=1)
     assert not trusts_what_it_knows(known, known.planned(size=2).digest)
 
 
+@pytest.mark.tools
 def test_the_output_of_a_script_is_not_cached(module: Module, tmp_path: Path) -> None:
     module.context.shared = tmp_path / "shared"
     module.tool('#!/bin/sh\nexec $REAL "$@"\n')
@@ -298,11 +306,13 @@ def test_the_output_of_a_script_is_not_cached(module: Module, tmp_path: Path) ->
     assert not (module.context.cache / "terraform" / "modules").exists()
 
 
+@pytest.mark.tools
 def test_a_script_may_be_another_tool_each_time(known: Module) -> None:
     known.tool('#!/bin/sh\nexec $REAL "$@"\n')
     assert not trusts_what_it_knows(known)
 
 
+@pytest.mark.tools
 def test_a_program_that_is_another_version_in_this_directory_is_queried_and_does_not_apply(
     module: Module, tmp_path: Path
 ) -> None:
@@ -319,6 +329,7 @@ def test_a_program_that_is_another_version_in_this_directory_is_queried_and_does
         cached_declarations(workdir)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("damage", ["", "[]", '{"outputs": 3, "variables": []}', '{"outputs": {}}'])
 def test_a_corrupt_cache_entry_is_queried_again(known: Module, damage: str) -> None:
     remembered(known).write_text(damage)
@@ -326,6 +337,7 @@ def test_a_corrupt_cache_entry_is_queried_again(known: Module, damage: str) -> N
     assert json.loads(remembered(known).read_text())["outputs"] == {"size": False}
 
 
+@pytest.mark.tools
 def test_a_known_module_gets_values_that_no_plan_holds_when_they_come_later(either: Module, tmp_path: Path) -> None:
     either.context.shared = tmp_path / "shared"
     either.write(LOCAL + SIZED + COMPUTED + 'variable "token" {\n  ephemeral = true\n  default = null\n}\n')
@@ -335,6 +347,7 @@ def test_a_known_module_gets_values_that_no_plan_holds_when_they_come_later(eith
     assert either.resources()["box"]["attributes"]["output"]["value"] == 2
 
 
+@pytest.mark.tools
 def test_a_cache_that_cannot_be_written_costs_nothing_else(module: Module, tmp_path: Path) -> None:
     module.context.shared = tmp_path / "shared"
     (module.context.cache / "terraform").mkdir(parents=True)
@@ -344,6 +357,7 @@ def test_a_cache_that_cannot_be_written_costs_nothing_else(module: Module, tmp_p
     module.applied(size=2)
 
 
+@pytest.mark.tools
 def test_only_opentofu_reads_declarations_from_tofu_files(either: Module) -> None:
     either.write(LOCAL + SIZED + COMPUTED.replace("!", ""), "infra/db/main.tofu")
     either.declare(size="integer")

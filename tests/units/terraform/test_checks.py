@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from nyl.units.outcomes import Verified
 from tests.units.terraform.modules import Module
+
+pytestmark = pytest.mark.tools
 
 CHILD = """
 variable "status" {}

@@ -22,6 +22,8 @@ from nyl.units.terraform.workdir import prepared
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, Module
 
+pytestmark = pytest.mark.tools
+
 FOREIGN = f"h1:{'A' * 43}="
 REQUIRES = 'terraform {\n  required_providers {\n    random = { source = "example.com/a/random" }\n  }\n}\n'
 

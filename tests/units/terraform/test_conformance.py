@@ -9,6 +9,8 @@ from nyl.units.conformance import aftercare_problems, driver_problems, interrupt
 from nyl.units.conformance.trials import ToolFault
 from tests.units.terraform.modules import Module
 
+pytestmark = pytest.mark.tools
+
 SECRET = {"TF_VAR_token": "correct-horse-battery"}
 GUARDED = """
 variable "token" {

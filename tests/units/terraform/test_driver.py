@@ -4,6 +4,8 @@ import json
 import signal
 import threading
 
+import pytest
+
 from nyl.core.canonical import is_digest
 from nyl.project.units import OutputDeclaration
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy
@@ -21,6 +23,7 @@ from tests.units.building import eventually
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module, waits
 
 
+@pytest.mark.tools
 def test_a_unit_is_planned_applied_verified_changed_and_torn_down(either: Module) -> None:
     program = either.driver.program
     either.declare(size="integer")
@@ -39,6 +42,7 @@ def test_a_unit_is_planned_applied_verified_changed_and_torn_down(either: Module
     assert either.destroy() == Removed()
 
 
+@pytest.mark.tools
 def test_the_output_of_init_plan_and_apply_is_shown_and_structured_output_is_not(either: Module) -> None:
     either.declare(size="integer")
     either.applied(size=3)
@@ -52,12 +56,14 @@ def test_the_output_of_init_plan_and_apply_is_shown_and_structured_output_is_not
         assert private not in either.text
 
 
+@pytest.mark.tools
 def test_no_generated_file_remains_in_the_module_directory(module: Module) -> None:
     module.applied(size=3)
     assert {each.name for each in (module.checkout / "infra/db").iterdir()} == {"main.tf"}
     assert (module.temporary / "plan").exists()
 
 
+@pytest.mark.tools
 def test_an_empty_plan_is_applied_and_returns_the_outputs(module: Module) -> None:
     module.declare(size="integer")
     module.applied(size=3)
@@ -66,6 +72,7 @@ def test_an_empty_plan_is_applied_and_returns_the_outputs(module: Module) -> Non
     assert "Apply complete! Resources: 0 added" in module.text
 
 
+@pytest.mark.tools
 def test_only_the_approved_change_is_applied(either: Module) -> None:
     approved = either.planned(size=3).digest
     assert waits(either.apply(approved, size=4)).digest == either.planned().digest
@@ -73,6 +80,7 @@ def test_only_the_approved_change_is_applied(either: Module) -> None:
     assert isinstance(either.apply(approved, size=3), Succeeded)
 
 
+@pytest.mark.tools
 def test_only_the_approved_removal_is_executed(module: Module) -> None:
     module.applied(size=3)
     destroyed = module.plan_teardown(module.driver, module.unit)
@@ -88,6 +96,7 @@ def test_an_execution_converges_whatever_became_of_it() -> None:
     assert TerraformDriver().teardown_recovery({}) is RecoveryPolicy.CONVERGE
 
 
+@pytest.mark.tools
 def test_an_interrupted_apply_saves_its_state_and_the_next_one_continues(either: Module) -> None:
     slow = 'resource "terraform_data" "slow" {\n  provisioner "local-exec" {\n    command = "sleep 60"\n  }\n'
     either.write(LOCAL + SIZED + slow + "  depends_on = [terraform_data.box]\n}\n")
@@ -110,6 +119,7 @@ def test_an_interrupted_apply_saves_its_state_and_the_next_one_continues(either:
     assert not list(either.state.parent.glob(".*lock*"))
 
 
+@pytest.mark.tools
 def test_a_tainted_resource_is_replaced(module: Module) -> None:
     module.applied(size=3)
     state = json.loads(module.state.read_text())
@@ -120,6 +130,7 @@ def test_a_tainted_resource_is_replaced(module: Module) -> None:
     assert module.verify(module.driver, module.unit) == Verified(True, "replace terraform_data.box, update output size")
 
 
+@pytest.mark.tools
 def test_only_a_failure_during_or_after_the_apply_has_started(either: Module) -> None:
     def has_started(text: str) -> bool:
         either.write(LOCAL + SIZED + text)
@@ -138,6 +149,7 @@ def test_only_a_failure_during_or_after_the_apply_has_started(either: Module) ->
     assert has_started(SHOWN + 'resource "terraform_data" "b" {\n provisioner "local-exec" { command = "false" }\n}')
 
 
+@pytest.mark.tools
 def test_only_a_changed_output_is_drift(either: Module) -> None:
     outputs = {"a": '{ b = [1.5, null, 1e30, "x"], c = toset([true]) }', "none": "null", "whole": "3.0"}
     either.write(LOCAL + "".join(f'output "{name}" {{ value = {value} }}\n' for name, value in outputs.items()))

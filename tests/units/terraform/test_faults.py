@@ -33,6 +33,7 @@ def failed(outcome: object) -> Failed:
     return outcome
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("command", ["init", "plan", "show", "apply", "output"])
 def test_a_command_that_fails_is_a_failure_that_the_next_run_tries_again(module: Module, command: str) -> None:
     module.declare(size="integer")
@@ -45,12 +46,14 @@ def test_a_command_that_fails_is_a_failure_that_the_next_run_tries_again(module:
     assert module.applied() == {"size": 1}
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("command", ["plan", "apply"])
 def test_a_command_that_was_killed_leaves_the_unit_uncertain(module: Module, command: str) -> None:
     module.tool(FAKE.format(command=command, does="kill -KILL $$"))
     assert module.apply(size=1) == Uncertain("terraform was killed by SIGKILL")
 
 
+@pytest.mark.tools
 def test_a_timeout_leaves_an_execution_uncertain_and_fails_a_plan(module: Module) -> None:
     module.tool(FAKE.format(command="plan", does="sleep 60"))
     module.context.grace = 0.1
@@ -59,6 +62,7 @@ def test_a_timeout_leaves_an_execution_uncertain_and_fails_a_plan(module: Module
     assert failed(module.look()).message == "terraform timed out after 1s"
 
 
+@pytest.mark.tools
 def test_a_cancelled_run_leaves_an_execution_uncertain(module: Module) -> None:
     module.tool(FAKE.format(command="plan", does="echo planning; sleep 60"))
     canceller = threading.Thread(
@@ -70,6 +74,7 @@ def test_a_cancelled_run_leaves_an_execution_uncertain(module: Module) -> None:
     assert ended == Uncertain("the run was cancelled while terraform ran")
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("printed", ["", "[", "3", '{"a": NaN}', '"x"', "null"])
 @pytest.mark.parametrize("command", ["show", "output"])
 def test_invalid_json_from_the_tool_is_a_failure(module: Module, command: str, printed: str) -> None:
@@ -78,11 +83,13 @@ def test_invalid_json_from_the_tool_is_a_failure(module: Module, command: str, p
     assert failed(module.apply(size=1)).retryable
 
 
+@pytest.mark.tools
 def test_an_unreadable_number_is_a_failure(module: Module) -> None:
     module.tool(FAKE.format(command="show", does=f"echo '{{\"n\": {'9' * 5000}}}'; exit 0"))
     assert "printed invalid JSON" in failed(module.apply(size=1)).message
 
 
+@pytest.mark.tools
 def test_a_plan_that_is_stale_is_not_applied(module: Module) -> None:
     module.applied(size=1)
     touched = 'import json, sys; p = sys.argv[1]; s = json.load(open(p)); s["serial"] += 1; json.dump(s, open(p, "w"))'
@@ -94,6 +101,7 @@ def test_a_plan_that_is_stale_is_not_applied(module: Module) -> None:
     assert module.resources()["box"]["attributes"]["input"]["value"] == 1
 
 
+@pytest.mark.tools
 def test_a_half_applied_plan_is_recorded_by_the_tool_and_the_rest_is_planned_again(module: Module) -> None:
     bad = 'resource "terraform_data" "bad" {\n  depends_on = [terraform_data.box]\n  provisioner "local-exec" {\n    '
     module.write(LOCAL + SIZED + bad + 'command = "exit 1"\n  }\n}\n')
@@ -108,6 +116,7 @@ def test_a_half_applied_plan_is_recorded_by_the_tool_and_the_rest_is_planned_aga
     assert isinstance(module.apply(), Succeeded)
 
 
+@pytest.mark.tools
 def test_a_module_that_the_tool_cannot_read_reports_why(module: Module) -> None:
     module.write(LOCAL + 'resource "terraform_data" "box" {\n')
     assert "init exited with code 1" in failed(module.look()).message
@@ -115,6 +124,7 @@ def test_a_module_that_the_tool_cannot_read_reports_why(module: Module) -> None:
     assert "plan exited with code 1: Reference to undeclared resource" in failed(module.look()).message
 
 
+@pytest.mark.tools
 def test_a_resource_that_went_behind_the_tools_back_is_drift(module: Module) -> None:
     module.applied(size=1)
     state = json.loads(module.state.read_text())
@@ -124,6 +134,7 @@ def test_a_resource_that_went_behind_the_tools_back_is_drift(module: Module) -> 
     assert module.verify(module.driver, module.unit) == Verified(True, "create terraform_data.box, update output size")
 
 
+@pytest.mark.tools
 def test_only_the_first_changes_are_reported_as_drift(module: Module) -> None:
     many = 'resource "terraform_data" "many" {\n  count = 5\n}\n'
     module.write(LOCAL + many)
@@ -131,6 +142,7 @@ def test_only_the_first_changes_are_reported_as_drift(module: Module) -> None:
     assert module.verify(module.driver, module.unit) == Verified(True, f"{first}, and 2 more")
 
 
+@pytest.mark.tools
 def test_the_same_change_has_one_digest_in_two_directories(tmp_path: Path) -> None:
     call = 'module "pg" {\n  source = "../pg"\n}\nresource "terraform_data" "p" {\n  input = path.module\n}\n'
     digests = []
@@ -153,6 +165,7 @@ def test_a_very_long_plan_keeps_its_beginning_and_the_heading_of_each_resource()
     assert bounded(text, len(text)) == text
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("command", "printed", "expected"),
     [
@@ -169,6 +182,7 @@ def test_a_backend_error_is_summarized(module: Module, command: str, printed: st
     assert expected in str(module.look(size=1))
 
 
+@pytest.mark.tools
 def test_a_json_plan_may_exceed_the_limit_on_captured_output(module: Module, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("nyl.core.process.supervision.MAX_CAPTURED_BYTES", 1000)
     assert module.planned(size=1).resources

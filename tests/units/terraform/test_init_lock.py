@@ -44,6 +44,7 @@ def jealous(directory: Path, shared: Path) -> Module:
     return module
 
 
+@pytest.mark.tools
 def test_twenty_concurrent_units_never_overlap_in_their_inits(tmp_path: Path) -> None:
     modules = [jealous(tmp_path / str(index), tmp_path / "shared") for index in range(20)]
     with ThreadPoolExecutor(8) as pool:
@@ -51,6 +52,7 @@ def test_twenty_concurrent_units_never_overlap_in_their_inits(tmp_path: Path) ->
     assert ended == [Succeeded(versions={"terraform": "1.11.4"})] * 20
 
 
+@pytest.mark.tools
 def test_the_inits_of_another_process_do_not_overlap_either(tmp_path: Path) -> None:
     terraform()  # the child processes need it, and cannot skip this test
     program = (

@@ -45,6 +45,7 @@ VALUES: list[Any] = [
 ]
 
 
+@pytest.mark.tools
 def test_variables_keep_type_and_every_character(module: Module) -> None:
     names = [f"v{index}" for index in range(len(VALUES))]
     declared = "".join(f'variable "{each}" {{\n  default = "none"\n}}\n' for each in names)
@@ -55,6 +56,7 @@ def test_variables_keep_type_and_every_character(module: Module) -> None:
     assert [json.loads(each) for each in module.applied(**given)["all"]] == VALUES
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("default", ["", '  default = "short-lived"\n', "  default = null\n"])
 def test_variables_that_no_plan_holds_reach_the_apply_too(module: Module, default: str) -> None:
     module.write(LOCAL + 'variable "token" {\n  ephemeral = true\n' + default + "}\n" + SIZED)
@@ -64,6 +66,7 @@ def test_variables_that_no_plan_holds_reach_the_apply_too(module: Module, defaul
     assert module.destroy() == Removed()
 
 
+@pytest.mark.tools
 def test_variables_are_not_given_again_where_a_plan_holds_them_all(logging: Module) -> None:
     logging.applied(size=1)
     assert "-var-file=" not in log(logging, "argv").split("\napply\n")[1]
@@ -87,6 +90,7 @@ def test_variables_are_given_again_to_a_tool_that_knows_of_it(program: str, vers
     assert not may_hold_ephemeral_variables(program, version, [other])
 
 
+@pytest.mark.tools
 def test_variables_and_backend_are_on_no_command_line_and_in_private_files(logging: Module) -> None:
     logging.applied(size="canary-in-a-variable")
     assert "canary" not in log(logging, "argv") + log(logging, "environ")
@@ -95,12 +99,14 @@ def test_variables_and_backend_are_on_no_command_line_and_in_private_files(loggi
         assert (logging.temporary / name).stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.tools
 def test_a_backend_setting_is_passed_verbatim(module: Module, tmp_path: Path) -> None:
     module.spec["backend"] = {"path": str(tmp_path / 'odd ${HOME} "name".tfstate')}
     module.applied(size=1)
     assert (tmp_path / 'odd ${HOME} "name".tfstate').exists()
 
 
+@pytest.mark.tools
 def test_backend_files_can_have_an_equals_sign_in_their_path(tmp_path: Path) -> None:
     module = Module(tmp_path / "job=1")
     module.write(LOCAL + SIZED)
@@ -110,11 +116,13 @@ def test_backend_files_can_have_an_equals_sign_in_their_path(tmp_path: Path) -> 
     assert (tmp_path / "workspaces/dev/terraform.tfstate").exists()
 
 
+@pytest.mark.tools
 def test_an_undeclared_variable_gets_a_warning(module: Module) -> None:
     module.applied(size=1, sise=2, more=3)
     assert "does not declare: more, sise" in module.warnings
 
 
+@pytest.mark.tools
 def test_later_files_of_variables_win_and_variables_win_over_all(module: Module) -> None:
     module.write(
         LOCAL + "".join(f'variable "{each}" {{}}\noutput "{each}" {{\n  value = var.{each}\n}}\n' for each in "abc")
@@ -126,6 +134,7 @@ def test_later_files_of_variables_win_and_variables_win_over_all(module: Module)
     assert module.applied(c="own") == {"a": "one", "b": "two", "c": "own"}
 
 
+@pytest.mark.tools
 def test_variables_of_the_runner_reach_the_tool_only_when_admitted(logging: Module, monkeypatch: Any) -> None:
     for name, value in {"TF_VAR_size": "leaked", "TF_LOG": "trace", "TF_CLI_ARGS_plan": "-destroy"}.items():
         monkeypatch.setenv(name, value)
@@ -136,6 +145,7 @@ def test_variables_of_the_runner_reach_the_tool_only_when_admitted(logging: Modu
     assert "TF_LOG" not in log(logging, "environ")
 
 
+@pytest.mark.tools
 def test_admitted_variables_work(module: Module) -> None:
     module.write(LOCAL + SIZED.replace("var.size", "[var.size, var.other]") + 'variable "other" {}\n')
     module.admit(TF_VAR_size="admitted", TF_CLI_ARGS_plan="-var=other=passed", TF_CLI_ARGS_show="-bad")
@@ -143,6 +153,7 @@ def test_admitted_variables_work(module: Module) -> None:
     assert module.resources()["box"]["attributes"]["input"]["value"] == ["admitted", "passed"]
 
 
+@pytest.mark.tools
 def test_a_log_that_is_admitted_is_shown_and_spoils_nothing(module: Module) -> None:
     module.admit(TF_LOG="info")
     module.declare(size="integer")
@@ -150,6 +161,7 @@ def test_a_log_that_is_admitted_is_shown_and_spoils_nothing(module: Module) -> N
     assert "[INFO]" in module.text
 
 
+@pytest.mark.tools
 def test_admitted_secrets_are_masked(tmp_path: Path) -> None:
     module = Module(tmp_path / "unit", "terraform", "canary-secret")
     module.write(LOCAL + SIZED)
@@ -159,6 +171,7 @@ def test_admitted_secrets_are_masked(tmp_path: Path) -> None:
     assert "canary" not in module.text
 
 
+@pytest.mark.tools
 def test_nyl_sets_the_data_directory_and_disables_prompts(logging: Module) -> None:
     logging.admit(TF_DATA_DIR="/nowhere", TF_INPUT="1", TF_PLUGIN_CACHE_DIR=str(logging.bin))
     logging.write(LOCAL + SIZED)
@@ -172,6 +185,7 @@ def test_nyl_sets_the_data_directory_and_disables_prompts(logging: Module) -> No
     )
 
 
+@pytest.mark.tools
 def test_go_garbage_collection_variables_can_be_admitted(logging: Module) -> None:
     logging.planned(size=1)
     assert {"GOGC=400", "GOMEMLIMIT=512MiB"} <= set(log(logging, "environ").splitlines())
@@ -181,6 +195,7 @@ def test_go_garbage_collection_variables_can_be_admitted(logging: Module) -> Non
     assert {"GOGC=50", "GOMEMLIMIT=off"} <= set(log(logging, "environ").splitlines())
 
 
+@pytest.mark.tools
 def test_a_cache_that_cannot_be_written_fails_before_any_effect(module: Module, tmp_path: Path) -> None:
     module.context.shared = tmp_path / "file" / "cache"
     (tmp_path / "file").write_text("in the way")
@@ -190,6 +205,7 @@ def test_a_cache_that_cannot_be_written_fails_before_any_effect(module: Module, 
     assert "could not be prepared" in reported.message
 
 
+@pytest.mark.tools
 def test_a_readonly_lock_file_is_not_changed(logging: Module) -> None:
     logging.spec["lockfile"] = "readonly"
     kept = logging.write("# none needed\n", "infra/db/.terraform.lock.hcl")
@@ -198,6 +214,7 @@ def test_a_readonly_lock_file_is_not_changed(logging: Module) -> None:
     assert kept.read_text() == "# none needed\n"
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("text", "backend", "reported"),
     [
@@ -219,6 +236,7 @@ def test_a_state_in_the_checkout_is_rejected_since_it_would_be_lost(
     assert not list(module.bin.parent.rglob("*.tfstate*/")) + list(module.checkout.rglob("*tfstate*"))
 
 
+@pytest.mark.tools
 def test_a_workspace_of_the_backend_local_needs_a_location_too(module: Module, tmp_path: Path) -> None:
     module.admit(TF_WORKSPACE="blue")
     reported = module.apply(size=1)

@@ -11,6 +11,8 @@ from tests.support import tools
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
 from tests.units.terraform.test_native import run
 
+pytestmark = pytest.mark.tools
+
 ENCRYPTED = """
 variable "passphrase" {}
 variable "states" {}

@@ -7,6 +7,8 @@ from nyl.units.execution import native
 from nyl.units.outcomes import Failed, NativeCommand
 from tests.units.terraform.modules import LOCAL, SIZED, Module
 
+pytestmark = pytest.mark.tools
+
 
 def run(module: Module, *arguments: str) -> tuple[int | None, str]:
     """Exit code and stdout of the tool with some arguments."""

@@ -2,9 +2,13 @@
 
 from typing import Any
 
+import pytest
+
 from nyl.project.units import OutputDeclaration
 from nyl.units.outcomes import Failed, FailureCategory, Removed, Succeeded
 from tests.units.terraform.modules import LOCAL, Module
+
+pytestmark = pytest.mark.tools
 
 SECRET = OutputDeclaration("string", sensitive=True)
 

@@ -5,6 +5,8 @@ import pytest
 from nyl.units.outcomes import Failed, Succeeded
 from tests.units.terraform.modules import LOCAL, Module
 
+pytestmark = pytest.mark.tools
+
 PAIR = LOCAL + 'resource "terraform_data" "a" {}\nresource "terraform_data" "b" {}\n'
 
 

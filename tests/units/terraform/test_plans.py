@@ -47,6 +47,7 @@ def commands(module: Module, tmp_path: Path) -> Path:
     return log
 
 
+@pytest.mark.tools
 def test_outputs_that_the_apply_reports_are_not_queried(module: Module, commands: Path) -> None:
     module.declare(size="integer")
     assert module.applied(size=3) == {"size": 3}
@@ -55,6 +56,7 @@ def test_outputs_that_the_apply_reports_are_not_queried(module: Module, commands
     assert commands.read_text().split()[5:] == ["version", "init", "plan", "show", "apply"]
 
 
+@pytest.mark.tools
 def test_sensitive_outputs_are_requested(module: Module, commands: Path) -> None:
     module.write(LOCAL + SIZED + SHOWN + 'output "key" {\n  value = "canary"\n  sensitive = true\n}\n')
     module.declare(size="integer")
@@ -65,6 +67,7 @@ def test_sensitive_outputs_are_requested(module: Module, commands: Path) -> None
     assert "key = <sensitive>" in module.lines
 
 
+@pytest.mark.tools
 def test_an_apply_reads_as_the_tool_words_it(module: Module) -> None:
     module.applied(size=3)
     lines = module.lines[module.lines.index("terraform_data.box: Creating...") :]
@@ -72,6 +75,7 @@ def test_an_apply_reads_as_the_tool_words_it(module: Module) -> None:
     assert lines[2:] == ["Apply complete! Resources: 1 added, 0 changed, 0 destroyed.", "", "Outputs:", "", "size = 3"]
 
 
+@pytest.mark.tools
 def test_a_failed_apply_reports_where_and_why(module: Module) -> None:
     module.write(BROKEN)
     outcome = module.apply()
@@ -88,6 +92,7 @@ def test_a_failed_apply_reports_where_and_why(module: Module) -> None:
     ]
 
 
+@pytest.mark.tools
 def test_a_failed_check_is_a_warning_of_the_plan_and_the_apply(module: Module) -> None:
     check = 'check "big" {\n  assert {\n    condition = var.size > 5\n    error_message = "Too small."\n  }\n}\n'
     module.write(LOCAL + SIZED + check)
@@ -117,6 +122,7 @@ def test_a_state_that_could_be_written_nowhere_is_shown() -> None:
     assert ApplyMessages().text(json.dumps(dump).encode()) == 'Emergency state dump\n{"serial": 3}'
 
 
+@pytest.mark.tools
 def test_values_that_a_condition_read_appear_under_its_code(module: Module) -> None:
     module.write(LOCAL + CHECKED)
     assert isinstance(module.apply(size=-1), Failed)
@@ -179,6 +185,7 @@ def locked(outcome: object) -> str:
     return outcome.message
 
 
+@pytest.mark.tools
 def test_a_held_lock_is_a_distinct_failure_with_the_locks_id(remote: Module, server: StateServer) -> None:
     server.hold("db", **HOLDER)
     reported = locked(remote.apply())
@@ -189,6 +196,7 @@ def test_a_held_lock_is_a_distinct_failure_with_the_locks_id(remote: Module, ser
     assert server.states == {}
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("operation", ["apply", "destroy"])
 def test_a_lock_is_awaited_by_default(remote: Module, server: StateServer, operation: str) -> None:
     del remote.spec["lockTimeout"]
@@ -201,6 +209,7 @@ def test_a_lock_is_awaited_by_default(remote: Module, server: StateServer, opera
     assert isinstance(outcome.result(), Succeeded | Removed)
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("declared", "arguments", "left", "options"),
     [
@@ -217,6 +226,7 @@ def test_the_wait_is_configurable_and_ends_before_the_timeout(module: Module, de
     assert lock_options(SimpleNamespace(unit=module.unit, context=module.context), "plan") == options
 
 
+@pytest.mark.tools
 def test_plan_and_verify_take_no_lock_and_write_nothing(remote: Module, server: StateServer) -> None:
     remote.applied()
     server.hold("db", **HOLDER)
@@ -230,6 +240,7 @@ def test_plan_and_verify_take_no_lock_and_write_nothing(remote: Module, server: 
     assert set(server.requests) == {"GET /db"}
 
 
+@pytest.mark.tools
 def test_a_lock_is_reported_with_holder_and_time_where_the_backend_knows_them(module: Module) -> None:
     module.applied(size=3)
     module.spec["lockTimeout"] = "0s"
@@ -246,12 +257,14 @@ def test_a_lock_is_reported_with_holder_and_time_where_the_backend_knows_them(mo
     assert info.exists()
 
 
+@pytest.mark.tools
 def test_a_lock_that_is_taken_between_plan_and_apply_is_reported(remote: Module, server: StateServer) -> None:
     server.next_holder = HOLDER
     assert "lock 8a3f-77" in locked(remote.apply())
     assert server.states == {}
 
 
+@pytest.mark.tools
 def test_another_failure_is_not_treated_as_a_lock(remote: Module, server: StateServer) -> None:
     text = 'resource "terraform_data" "bad" {\n  lifecycle {\n    precondition {\n      condition = var.size == 0\n'
     remote.write(
@@ -292,6 +305,7 @@ def own(tmp_path: Path, module: Module) -> Module:
     return module
 
 
+@pytest.mark.tools
 def test_a_state_that_was_left_is_written_once_the_backend_takes_it(own: Module) -> None:
     losing(own)
     found = own.apply(size=1)
@@ -303,6 +317,7 @@ def test_a_state_that_was_left_is_written_once_the_backend_takes_it(own: Module)
     assert own.resources()["box"]["attributes"]["id"] == made
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize("pushes", ["exit 1", "kill -KILL $$"])
 def test_a_state_that_cannot_be_written_is_kept_and_blocks_apply_until_an_operator_decides(
     own: Module, pushes: str
@@ -317,6 +332,7 @@ def test_a_state_that_cannot_be_written_is_kept_and_blocks_apply_until_an_operat
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
+@pytest.mark.tools
 def test_the_state_of_an_apply_that_was_killed_is_kept(own: Module) -> None:
     losing(own, ends="kill -KILL $$")
     found = own.apply(size=1)
@@ -324,6 +340,7 @@ def test_the_state_of_an_apply_that_was_killed_is_kept(own: Module) -> None:
     assert str(kept(own)) in found.reason
 
 
+@pytest.mark.tools
 def test_the_state_that_an_operators_command_could_not_write_is_kept_too(own: Module) -> None:
     losing(own)
     own.spec["variables"] = {"size": 1}
@@ -335,6 +352,7 @@ def test_the_state_that_an_operators_command_could_not_write_is_kept_too(own: Mo
     assert str(kept(own)) in warning.message
 
 
+@pytest.mark.tools
 def test_a_state_that_cannot_be_kept_either_is_reported(own: Module) -> None:
     losing(own, pushes="exit 1")
     directory = own.context.backups

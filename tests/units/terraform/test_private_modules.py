@@ -9,6 +9,8 @@ from tests.support.process.processes import run_git
 from tests.support.servers import http_git
 from tests.units.terraform.modules import LOCAL
 
+pytestmark = pytest.mark.tools
+
 
 def test_a_private_module_needs_the_units_credentials(module, tmp_path):
     environ, repository = clean_environment(tmp_path / "home"), tmp_path / "host/net"

@@ -5,6 +5,8 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from nyl.core.process import cancellation
 from nyl.units.terraform.binary import Binary, query_version
 from tests.units.terraform.modules import Module
@@ -20,6 +22,7 @@ def commands(operation: Callable[[], object]) -> list[str]:
     return [shlex.split(line)[1] for line in lines]
 
 
+@pytest.mark.tools
 def test_a_plan_is_shown_only_for_drift_a_preview_or_an_approval(either: Module, tmp_path: Path) -> None:
     either.context.shared = tmp_path / "cache"
     either.spec |= {"version": either.version, "variables": {"size": 1}}
@@ -32,6 +35,7 @@ def test_a_plan_is_shown_only_for_drift_a_preview_or_an_approval(either: Module,
     assert commands(lambda: either.apply("sha256:outdated")) == ["init", "plan", "show"]
 
 
+@pytest.mark.tools
 def test_a_wrapper_cannot_hide_drift_with_its_exit_code(module: Module) -> None:
     module.tool('#!/bin/sh\n"$REAL" "$@"\nexit 0\n')
     module.spec["variables"] = {"size": 1}
@@ -42,6 +46,7 @@ def test_another_native_executable_is_treated_as_a_shim() -> None:
     assert not Binary("tofu", Path(str(shutil.which("env")))).is_direct
 
 
+@pytest.mark.tools
 def test_the_version_is_queried_again_when_the_executable_is_replaced(module: Module) -> None:
     for version in ("1.9.0", "1.10.0"):
         build_info = "# path\tgithub.com/hashicorp/terraform"

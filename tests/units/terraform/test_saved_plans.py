@@ -17,6 +17,8 @@ from tests.support.servers.state_server import StateServer, state_server
 from tests.units.terraform.modules import SHOWN, SIZED, Module
 from tests.units.terraform.test_processes import commands
 
+pytestmark = pytest.mark.tools
+
 HTTP = 'terraform {\n  backend "http" {}\n}\n'
 ENCRYPTION = """
 key_provider "pbkdf2" "key" {

@@ -5,6 +5,8 @@ import pytest
 from nyl.units.outcomes import Failed, Removed
 from tests.units.terraform.modules import LOCAL, Module
 
+pytestmark = pytest.mark.tools
+
 SECRET = 'variable "secret" {\n  sensitive = true\n}\n'
 COPIES = """\
 locals {

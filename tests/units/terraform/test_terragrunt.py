@@ -380,6 +380,7 @@ ONLY_PLANS = 'mock_outputs_allowed_terraform_commands = ["plan"]'
 USES_ID = "inputs = { size = dependency.net.outputs.id }"
 
 
+@pytest.mark.tools
 def test_a_plan_may_use_mocks_but_an_apply_may_not(module: Terragrunt) -> None:
     module.configure(dependency(ONLY_PLANS) + USES_ID)
     assert module.planned().assumed == ("mock outputs",)
@@ -392,6 +393,7 @@ def test_a_plan_may_use_mocks_but_an_apply_may_not(module: Terragrunt) -> None:
     assert "nyl never applies mocks" in module.failure()
 
 
+@pytest.mark.tools
 def test_unused_mocks_do_not_stop_a_unit_and_hooks_see_a_clean_checkout(module: Terragrunt) -> None:
     module.apply_network()
     merging = dependency(ONLY_PLANS, 'mock_outputs_merge_strategy_with_state = "shallow"')
@@ -409,6 +411,7 @@ def test_unused_mocks_do_not_stop_a_unit_and_hooks_see_a_clean_checkout(module: 
     assert git(["git", "ls-files", "-v", file]).startswith("H ")
 
 
+@pytest.mark.tools
 def test_a_teardown_may_use_mocks_only_if_the_state_has_no_resources(module: Terragrunt) -> None:
     module.configure(dependency() + USES_ID)
     assert isinstance(module.destroy(), Removed)
@@ -419,6 +422,7 @@ def test_a_teardown_may_use_mocks_only_if_the_state_has_no_resources(module: Ter
     assert module.resources()
 
 
+@pytest.mark.tools
 def test_a_unit_that_terragrunt_excludes_or_cannot_run_changes_nothing(module: Terragrunt) -> None:
     module.configure("inputs = { size = 1 }\n" + exclude('contains(["a"], "a")', "all"))
     assert "an `exclude` block skips `apply`" in module.failure()
@@ -429,6 +433,7 @@ def test_a_unit_that_terragrunt_excludes_or_cannot_run_changes_nothing(module: T
     assert "would be lost with the checkout" in module.failure()
 
 
+@pytest.mark.tools
 @pytest.mark.parametrize(
     ("version", "problem"), [("v0.85.1", "is version 0.85.1"), ("latest", "is an earlier version")]
 )
@@ -438,6 +443,7 @@ def test_an_old_terragrunt_is_refused_before_it_runs(module: Terragrunt, version
     assert f"requires Terragrunt 1.0 or later, but {module.bin}/terragrunt {problem}" in module.failure()
 
 
+@pytest.mark.tools
 def test_the_workspace_that_a_hook_selects_is_claimed(module: Terragrunt) -> None:
     select = 'execute = ["tofu", "workspace", "select", "-or-create", "blue"]'
     text = terraform("before_hook", 'commands = ["plan", "apply"]', select) + "inputs = { size = 1 }"
