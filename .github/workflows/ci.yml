@@ -8,9 +8,13 @@ on:
 permissions: {}
 
 jobs:
-  ci:
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, package, quick, tools, github, scenarios, faults, argocd]
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 30
     permissions:
       contents: read
     steps:
@@ -18,11 +22,30 @@ jobs:
         with:
           persist-credentials: false
       - name: Install micromamba
+        if: matrix.stage != 'lint' && matrix.stage != 'quick'
         run: |
           "$CONDA/bin/conda" create -qy -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba
           sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/micromamba
       # Root is needed to install the image tools and to build images with buildah.
-      - name: Run all checks
+      - name: Run the stage
+        env:
+          STAGE: ${{ matrix.stage }}
         run: |
           sudo chown -R root: .
-          sudo -H env CI=true bash .ci/run
+          sudo -H env CI=true bash .ci/run "$STAGE"
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      # Before 3.13, Python for macOS has no os.waitid.
+      - uses: actions/setup-python@a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0
+        with:
+          python-version: '3.11'
+      - run: scripts/demo
+      - run: scripts/test
