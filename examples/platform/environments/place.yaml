@@ -8,4 +8,5 @@ spec:
     values:
       stateDir: /var/lib/shop            # the directory for Terraform state files
       registry: localhost:5000           # the registry that receives the image
-      builderVariables: []               # environment variables that buildah needs
+      builder: buildx                    # Docker's builder, or buildah
+      builderVariables: []               # environment variables that the builder needs

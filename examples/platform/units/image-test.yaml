@@ -12,4 +12,5 @@ spec:
   env:
     passthrough: '{{ values.builderVariables | native }}'
     values:
+      BUILDER: '{{ values.builder }}'
       IMAGE: {fromUnit: {unit: image, artifact: image, pointer: /reference}}

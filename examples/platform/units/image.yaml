@@ -8,5 +8,5 @@ spec:
   context: {path: services/web}
   repository: '{{ values.registry }}/shop/web'
   tags: [dev]
-  builder: {tool: buildah}
+  builder: {tool: '{{ values.builder }}'}
   env: {passthrough: '{{ values.builderVariables | native }}'}

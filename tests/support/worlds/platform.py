@@ -43,6 +43,7 @@ class PlatformWorld(World):
         here = {
             "stateDir": str(_states()),
             "registry": self.registry.address,
+            "builder": "buildah",
             "builderVariables": sorted(buildah_environment()),
         }
         selector = {"environmentSelector": {"matchLabels": {"platform": "shop"}}}

@@ -10,13 +10,17 @@ import tempfile
 from pathlib import Path
 
 image = os.environ["IMAGE"]
-options = ["--tls-verify=false"] if image.startswith(("localhost:", "127.0.0.1:")) else []
+if os.environ["BUILDER"] == "buildx":
+    build = ["docker", "buildx", "build", "--pull"]
+else:
+    build = ["buildah", "build", "--pull-always"]
+    if image.startswith(("localhost:", "127.0.0.1:")):
+        build.append("--tls-verify=false")
 
 with tempfile.TemporaryDirectory() as directory:
     # A failed pull fails the unit, so the next run retries it. Only a completed test reports a result.
     Path(directory, "Dockerfile").write_text(f"FROM {image}\n")
-    export = ["buildah", "build", "--quiet", "--pull-always", *options, "--output", "root", "."]
-    subprocess.run(export, cwd=directory, check=True)
+    subprocess.run([*build, "--quiet", "--output", "root", "."], cwd=directory, check=True)
     site = Path(directory, "root/srv")
     page = site / "index.html"
     links = re.findall(r'(?:href|src)="/?([^":#?]+)"', page.read_text()) if page.exists() else []
