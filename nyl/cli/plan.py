@@ -171,9 +171,9 @@ def _explain_missing_states(workspace: "Workspace", report: "Report", base: str)
 
     if all(problem.code is not Code.STATE_MISSING for problem in report.all_diagnostics):
         return report
-    from nyl.cli.action.new_environments import with_added_environments
+    from nyl.cli.action.new_environments import explain_missing_states
 
-    return with_added_environments(workspace, report, base)
+    return explain_missing_states(workspace, report, base)
 
 
 def _report(request: "PlanRequest", base: str | None, targets: "Sequence[Target]", workspace: "Workspace") -> "Report":

@@ -11,6 +11,7 @@ from msgspec import Struct, to_builtins
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
+from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.results import (
     PRUNE,
@@ -56,6 +57,8 @@ class WrittenReport(Struct, frozen=True):
     changes_policies: bool = False
     has_plan: bool = False
     """Whether `nyl reconcile --plan` accepts the report for all of its environments."""
+    has_news: bool = True
+    """Whether the report deserves a new pull request comment."""
 
 
 def report_document(report: Report) -> Document:
@@ -115,12 +118,11 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         any(unit.get("action") in _CHANGING for _, unit in units),
         tuple(_diagnostics(document)),
         tuple(document["environmentOrder"]),
-        (document["kind"], document["exit"]) == (ReportKind.PLAN, 0)
-        and all(unit["action"] == Action.NONE for _, unit in units)
-        and not any(section.get("stateChanges") or section.get("unmetAttestations") for section in sections.values()),
+        (document["kind"], document["exit"]) == (ReportKind.PLAN, 0) and not any(map(_has_work, sections.values())),
         tuple(address for address, unit in units if _is_incomplete(unit) and not unit.get("mayRun")),
         changes_policies="policyChanges" in document,
         has_plan=document["kind"] == ReportKind.PLAN and {"project" in each for each in sections.values()} == {True},
+        has_news=_has_news(document),
     )
     if document.get("operation") != "promote" or not (record := document["details"].get("record")):
         return report
@@ -131,6 +133,23 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         state_revision=record["from"]["desiredCommit"],
         sequence=str(record["sequence"]),
     )
+
+
+def _has_work(section: Document) -> bool:
+    runs_units = any(unit["action"] != Action.NONE for unit in section["units"].values())
+    return runs_units or bool(section.get("stateChanges") or section.get("unmetAttestations"))
+
+
+def _has_news(document: Mapping[str, Any]) -> bool:
+    """Without a state, every pull request plans every unit, so only a difference from the base branch counts."""
+    is_successful_plan = document["kind"] == ReportKind.PLAN and document["exit"] in (Exit.OK, Exit.WAITING)
+    if not is_successful_plan or "policyChanges" in document:
+        return True
+    sections = document["environments"].values()
+    recurring = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
+    if any(problem not in recurring for problem in document["diagnostics"]):
+        return True
+    return any(_has_work(section) for section in sections if not section.get("sameAsBase"))
 
 
 def _is_incomplete(unit: Document) -> bool:
@@ -148,6 +167,7 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
                 "project": section.project,
                 "stateChanges": section.state_changes or None,
                 "unmetAttestations": section.unmet_attestations or None,
+                "sameAsBase": section.same_as_base or None,
                 "desired": section.desired,
                 "observed": section.observed,
                 "attestations": attestations_data(section.attestations) or None,

@@ -52,7 +52,7 @@ def test_status_calls_only_new_environments_not_initialized(world: World) -> Non
     ended = world.nyl("status", exits=1)
     assert [line.split()[0] for line in ended.stdout.splitlines() if "not initialized" in line] == ["new", "shared"]
     assert "fix: run `nyl state init -e new`" in ended.stderr
-    assert "fix: if gone was deployed before, restore" in ended.stderr
+    assert "fix: if nyl has deployed gone before, restore" in ended.stderr
 
 
 def test_init_takes_an_author(world: World) -> None:

@@ -1,10 +1,12 @@
-"""Keep an environment that a merge adds from blocking the later stages.
+"""Handle environments without a state: explain them in a pull request, and skip one in the merge that adds it.
 
 Only `nyl state init` creates a state, and a state that was never created looks like one whose branches were deleted.
 The push that adds the Environment is the only evidence that it is new, so only that push's run may skip it.
 """
 
+from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 
 from nyl.cli.action.session import open_workspace
 from nyl.cli.action.stage_rules import is_added
@@ -13,6 +15,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import States
@@ -21,8 +24,9 @@ from nyl.engine.rules.next_steps import with_rename_step
 from nyl.git.history import recent_commits
 from nyl.github.context import ActionsContext
 from nyl.project.github_settings import GitHubSettings
-from nyl.project.scaffold.existing_workflows import form_lacks_environment
+from nyl.project.scaffold.existing_workflows import action_commands, form_lacks_environment
 from nyl.project.scaffold.workflow_check import github_files
+from nyl.report.reasons import undeclared_environments
 
 _SEARCHED_COMMITS = 100
 """A new environment is in no commit, so without a limit its first merge would fetch the whole history."""
@@ -44,26 +48,75 @@ def skipped_plan(name: str, process: Surroundings) -> Report | None:
     return None
 
 
-def with_added_environments(workspace: Workspace, report: Report, base: str) -> Report:
-    """Explain how to create the state of each environment that a pull request adds to commit `base`."""
-    existing = set[str]()
+def explain_missing_states(workspace: Workspace, report: Report, base: str) -> Report:
+    """Give a pull request onto commit `base` the next step for its environments without a state."""
     if not SourceRemote(workspace).has_commit(base):
         return report
+    existing = set[str]()
     with suppress(NylError):  # the pull request may add the project
         existing = set(workspace.project_at(base).environments)
-    removed = [
-        each.environment for each in report.diagnostics if each.code is Code.ENVIRONMENT_UNKNOWN and each.environment
-    ]
+    # An environment that could not be planned has no source, and does not show whether a state exists.
+    are_new = all(section.is_new for section in report.environments if section.source)
+    has_no_state = are_new and not undeclared_environments(report)
+    commands = action_commands(github_files(workspace.root))
+    added_commands = commands - action_commands(github_files(workspace.tree_at(base)))
+    only_plans = commands - {"validate"} == {"plan"}
+    if has_no_state and only_plans:
+        report = replace(report, environments=tuple(map(_without_state_warning, report.environments)))
+        report = replace(report, is_plan_only=True, introduces_plans=not existing or "plan" in added_commands)
+        return report if report.introduces_plans else _compared_with_base(report, existing)
+    if has_no_state and (not existing or "reconcile" in added_commands):
+        return _with_warnings(report, partial(_first_deployment_warning, workspace, report))
+    report = _compared_with_base(report, existing)
+    return _with_warnings(report, partial(_added_environment_warning, workspace, report, existing))
+
+
+def _compared_with_base(report: Report, existing: Collection[str]) -> Report:
+    """Mark the environments without a state that the pull request neither adds nor changes."""
+    sections = []
+    for section in report.environments:
+        is_untouched = section.environment in existing and all(unit.on_base for unit in section.units)
+        sections.append(replace(section, same_as_base=section.is_new and is_untouched))
+    return replace(report, environments=tuple(sections))
+
+
+def _without_state_warning(section: EnvironmentReport) -> EnvironmentReport:
+    if not section.is_new:
+        return section
+    others = (problem for problem in section.diagnostics if problem.code is not Code.STATE_MISSING)
+    return replace(section, diagnostics=tuple(others))
+
+
+def _with_warnings(report: Report, explain: Callable[[str, Diagnostic], Diagnostic]) -> Report:
+    """Replace each NYL-STATE-MISSING. `explain` receives it with its environment."""
 
     def explained(problem: Diagnostic) -> Diagnostic:
-        name = problem.environment
-        if problem.code is not Code.STATE_MISSING or name is None or name in existing:
+        if problem.code is not Code.STATE_MISSING or problem.environment is None:
             return problem
-        fix = Sentence(_update_step(workspace, name), _pull_request_steps(name, workspace.worktree.config.github))
-        return with_rename_step(replace(problem, fix=fix), removed)
+        return explain(problem.environment, problem)
 
     sections = (replace(each, diagnostics=tuple(map(explained, each.diagnostics))) for each in report.environments)
     return replace(report, environments=tuple(sections))
+
+
+def _first_deployment_warning(workspace: Workspace, report: Report, name: str, problem: Diagnostic) -> Diagnostic:
+    """Return the warning for the pull request that enables deployments."""
+    names = [section.environment for section in report.environments if section.is_new]
+    settings = workspace.worktree.config.github
+    if name not in names or settings.deploy_key:
+        return replace(problem, fix=_pull_request_steps(name, settings))
+    message = f"nyl has no record of {enumerated(names)} yet. Terraform's state is not affected."
+    fix = "run `nyl state init --all` on the pull request's branch before you merge" + _unless_deployed("this project")
+    return replace(problem, message=message, fix=fix)
+
+
+def _added_environment_warning(
+    workspace: Workspace, report: Report, existing: Collection[str], name: str, problem: Diagnostic
+) -> Diagnostic:
+    if name in existing:
+        return problem
+    fix = Sentence(_update_step(workspace, name), _pull_request_steps(name, workspace.worktree.config.github))
+    return with_rename_step(replace(problem, fix=fix), undeclared_environments(report))
 
 
 def _push_adds(workspace: Workspace, name: str, base: str) -> bool:
@@ -99,4 +152,4 @@ def _deployment_steps(name: str) -> Sentence:
 
 
 def _unless_deployed(name: str) -> str:
-    return f"; if {name} was deployed before, restore or move its state instead"
+    return f"; if nyl has deployed {name} before, restore or move nyl's state instead"

@@ -61,9 +61,11 @@ def on_current_base(
 
         base = check_base(workspace, checkout.request, checkout.head, may_merge)
         report = act(workspace)
+        if base and may_merge:
+            report = with_base_work(workspace, report, base)
         if base and explain:
             report = explain(workspace, report, base)
-        return with_base_work(workspace, report, base) if base and may_merge else report
+        return report
 
     return checked
 

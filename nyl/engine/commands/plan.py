@@ -78,6 +78,7 @@ from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import stored_location
 from nyl.state.model.documents import StateRecord, TeardownRequested
 from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.storage.errors import NotInitialized
 
 _WAITS = frozenset({Action.BLOCKED, Action.HELD, Action.AWAIT_APPROVAL, Action.TEARDOWN})
 _RUNS = frozenset({Action.EXECUTE, Action.AWAIT_APPROVAL})
@@ -159,6 +160,7 @@ class _Planner(Struct):
     forecasts: dict[UnitAddress, Forecast] = {}
     deployed: set[str] = field(default_factory=set)
     """The source commits of the environments' last runs."""
+    uninitialized: set[str] = field(default_factory=set)
 
     def section(self, name: str) -> Job[EnvironmentReport]:
         """Plan one environment. An error becomes its report."""
@@ -197,7 +199,25 @@ class _Planner(Struct):
         """Return the state to plan against, or None for the stored one, and the warnings about it."""
         if self.assumed:
             return self.assumed.snapshot, self.assumed.warnings
-        return _state_or_empty(self.invocation.states, environment) if self.request.preview else (None, ())
+        return self._state_or_empty(environment) if self.request.preview else (None, ())
+
+    def _state_or_empty(self, environment: Environment) -> tuple[StateSnapshot, tuple[Diagnostic, ...]]:
+        """Read an environment's state, or return an empty one and a warning if it is missing."""
+        store = self.invocation.states.store(environment)
+        name = environment.name
+        try:
+            snapshot = store.read(cached=True)
+        except NylError as error:
+            if error.diagnostic.code is not Code.STATE_MISSING:
+                raise
+            if isinstance(error, NotInitialized):
+                self.uninitialized.add(name)
+            message = f"{error.diagnostic.message} This preview plans every unit. Terraform's state is not affected."
+            record = StateRecord(name, self.invocation.workspace.clock.now(), "", stored_location(environment.state))
+            warning = replace(error.diagnostic, message=message, severity=Severity.WARNING)
+            return StateSnapshot(name, "", "", record), (warning,)
+        store.check_project(snapshot)
+        return snapshot, ()
 
     def _report(self, name: str, survey: Survey) -> Job[EnvironmentReport]:
         prepared = survey.prepared
@@ -248,6 +268,7 @@ class _Planner(Struct):
             unmet_attestations=self._has_unmet_attestations(survey, units),
             state_changes=survey.writes_state(only, self.invocation.workspace),
             project=project_digest(self.invocation.workspace),
+            is_new=name in self.uninitialized,
             promoted_instead_of_head=bool(prepared.source.promotion) and commit != self.invocation.workspace.head,
             bypasses_promotion=bool(prepared.source.override and prepared.environment.source.promotion_path),
             assumes=self.assumed.command if self.assumed else None,
@@ -312,23 +333,6 @@ def _obstacles(name: str, survey: Survey) -> dict[str, str]:
         elif not resolution.decision.readable:
             obstacles[unit] = Sentence(f"{name}/{unit} is {resolution.status.value}", reason and ": ", reason)
     return obstacles
-
-
-def _state_or_empty(states: States, environment: Environment) -> tuple[StateSnapshot, tuple[Diagnostic, ...]]:
-    """Read an environment's state, or return an empty one and a warning if it is not initialized."""
-    store = states.store(environment)
-    name = environment.name
-    try:
-        snapshot = store.read(cached=True)
-    except NylError as error:
-        if error.diagnostic.code is not Code.STATE_MISSING:
-            raise
-        message = f"{error.diagnostic.message} This preview uses an empty state."
-        record = StateRecord(name, states.workspace.clock.now(), "", stored_location(environment.state))
-        warning = replace(error.diagnostic, message=message, severity=Severity.WARNING)
-        return StateSnapshot(name, "", "", record), (warning,)
-    store.check_project(snapshot)
-    return snapshot, ()
 
 
 def _with_inputs(own: OwnInputs, row: UnitReport) -> UnitReport:

@@ -419,7 +419,7 @@ class EnvironmentReport(Struct, frozen=True):
     attestations: tuple[AttestationReport, ...] = ()
     """status, verify: the attestations of the whole environment."""
     is_new: bool = False
-    """status: the environment has no state, and nothing shows that it ever had one."""
+    """status, plan: the environment has no state, and nothing shows that it ever had one."""
     promoted_instead_of_head: bool = False
     """plan: `source` is a promoted commit other than HEAD. Used only for text."""
     bypasses_promotion: bool = False
@@ -431,6 +431,8 @@ class EnvironmentReport(Struct, frozen=True):
 
     preview: "PreviewReport | None" = None
     """Set by `nyl preview`."""
+    same_as_base: bool = False
+    """plan: the environment has no state, and the pull request changes none of its units."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":
@@ -476,6 +478,10 @@ class Report(Struct, frozen=True):
     """PlanReport: the environments in the order in which a change reaches them. Used only for Markdown."""
     policy_changes: "PolicyChanges | None" = None
     """PlanReport: set if a pull request adds, changes or removes policies."""
+    is_plan_only: bool = False
+    """PlanReport: the project has no state, and no workflow deploys it. Used only for Markdown."""
+    introduces_plans: bool = False
+    """PlanReport: the pull request adds such a project. Used only for Markdown."""
 
     @property
     def exit(self) -> Exit:

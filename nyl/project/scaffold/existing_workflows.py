@@ -70,6 +70,20 @@ def generation_options(files: Mapping[str, bytes]) -> GenerationOptions:
     return GenerationOptions()
 
 
+def action_commands(files: Mapping[str, bytes]) -> set[str]:
+    """Return the commands that the workflows pass to nyl's action.
+
+    The action is the one that the generated workflows use, or any that is named `nyl`.
+    """
+    generated = generation_options(files).action
+    steps = (step for content in files.values() for job in _jobs(_load(content)) for step in _steps(job))
+    return {
+        str(_at(step, "with", "command") or "plan")
+        for step in steps
+        if (uses := str(_at(step, "uses"))) == generated or Path(uses.partition("@")[0]).name == "nyl"
+    }
+
+
 def form_lacks_environment(files: Mapping[str, bytes], name: str) -> bool:
     """Return whether `nyl-operate` does not offer a new environment. Earlier releases list GitHub's existing ones."""
     workflow = _load(files.get(".github/workflows/nyl-operate.yml", b""))

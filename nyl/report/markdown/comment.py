@@ -34,6 +34,7 @@ from nyl.report.markdown.grouping import (
 )
 from nyl.report.markdown.listings import changes_blocks, existing, folded, leaving_block, unchanged_block
 from nyl.report.markdown.outcomes import RUNNING, Outcome, headline, resource_totals
+from nyl.report.markdown.plan_only import compared_with_base, next_step_block
 from nyl.report.markdown.plan_record import shown_line
 from nyl.report.markdown.problems import (
     environment_block,
@@ -102,7 +103,7 @@ def comment_text(report: Report, context: MarkdownContext) -> str:
 
 
 def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
-    report = in_stage_order(for_workflows(quieted(report), context))
+    report = in_stage_order(for_workflows(quieted(compared_with_base(report)), context))
     if is_tree(report):
         yield from tree_blocks(report)
         yield error_block(report.diagnostics)
@@ -124,6 +125,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
     yield policy_block([Outcome(section) for section in report.environments], qualified=not is_one)
     if changes := policy_changes_text(report):
         yield Block.title(Rank.ALARMS, f"> [!IMPORTANT]\n> {prose(changes)}", Part.WARNINGS)
+    yield next_step_block(report)
     yield environment_block(report.all_diagnostics)
     yield error_block(report.diagnostics)
     for group in groups:
@@ -332,7 +334,8 @@ def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], c
 
 def _needs_preview(report: Report) -> bool:
     return report.kind is ReportKind.PLAN and (
-        any(unit.preview for section in report.environments for unit in section.units)
+        report.is_plan_only
+        or any(unit.preview for section in report.environments for unit in section.units)
         or any(diagnostic.code is Code.STATE_MISSING for diagnostic in report.all_diagnostics)
     )
 

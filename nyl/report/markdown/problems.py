@@ -7,6 +7,7 @@ from itertools import groupby
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import parts_of
+from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import Report
 from nyl.report.markdown.budget import Block, Part, Rank
@@ -53,7 +54,10 @@ def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     if not warnings:
         return None
     level = "CAUTION" if any(map(is_removed_environment, warnings)) else "IMPORTANT"
-    first, *rest = (f"\n> {_item(warning)}" for warning in warnings)
+    # The environments of a new project share one warning, which names them all.
+    counts = Counter(warning.message for warning in warnings)
+    merged = (replace(each, environment=None) if counts[each.message] > 1 else each for each in warnings)
+    first, *rest = dict.fromkeys(f"\n> {_item(warning)}" for warning in merged)
     items = (f"> [!{level}]{first}", *rest)
     return Block(Rank.ERRORS, lambda: "".join(items), Part.WARNINGS, 0, lambda: items, Part.WARNINGS)
 

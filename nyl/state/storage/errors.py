@@ -35,7 +35,7 @@ def state_missing(refs: StateRefs, what: str) -> NylError:
         Code.STATE_MISSING,
         f"The state of {environment} {what}.",
         Sentence(
-            f"if {environment} was deployed before, restore its state branches or correct the Environment's "
+            f"if nyl has deployed {environment} before, restore its state branches or correct the Environment's "
             "`spec.state`; if you renamed the environment, run ",
             command("state move", environment, from_environment="<old name>"),
             "; if it is new, run ",
@@ -51,11 +51,11 @@ class NotInitialized(NylError):
     def __init__(self, environment: str, where: str) -> None:
         super().__init__(
             Code.STATE_MISSING,
-            f"The state of {environment} is not initialized {where}.",
+            f"nyl's state of {environment} is not initialized {where}.",
             Sentence(
                 "run ",
                 command("state init", environment),
-                f" if {environment} is new; if it was deployed before, restore its state branches, correct "
+                "; if nyl has deployed it before, restore its state branches instead, correct "
                 f"`spec.state`, or after a rename run `nyl state move -e {environment} --from-environment <old name>`",
             ),
             environment=environment,

@@ -7,6 +7,7 @@ import pytest
 
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
+from nyl.report.documents import written_report
 from tests.github.events import pull_request, variables
 from tests.support.process.git_processes import GitRecorder
 from tests.support.servers import github_faults as faults
@@ -124,9 +125,9 @@ def test_the_plan_of_a_new_environment_has_a_fix_that_works_on_its_branch(tmp_pa
     ("case", "fix"),
     [
         ("own workflows", "`nyl state init -e staging` on the pull request's branch"),
-        ("rename", "restore or move its state"),
+        ("rename", "restore or move nyl's state"),
         ("deploy key", "after the merge, run the [`nyl-operate`]"),
-        ("lost state", "if it was deployed before, restore its state branches"),
+        ("lost state", "if nyl has deployed it before, restore its state branches"),
     ],
 )
 def test_a_missing_state_is_a_warning_with_a_fix_for_its_case(tmp_path: Path, case: str, fix: str) -> None:
@@ -142,6 +143,56 @@ def test_a_missing_state_is_a_warning_with_a_fix_for_its_case(tmp_path: Path, ca
         world.remove("environments/dev.yaml")
     opened(world, *trial_merge(world.environment("staging")))
     assert fix in comment_of(world, "staging", exits=0)
+
+
+PLANS = (".github/workflows/own.yml", "jobs: {plan: {steps: [{uses: acme/nyl@v1}]}}")
+
+
+@pytest.mark.parametrize("base", ["no project", "no workflows", "plans"])
+def test_enabling_deployments_gets_one_note_about_the_state(tmp_path, base):
+    world = World(tmp_path).remove("nyl.toml")
+    if base != "no project":
+        world.write("nyl.toml", "").environment().environment("prod").unit("app")
+    if base == "plans":
+        world.write(*PLANS)
+    world.commit()
+    world.write("nyl.toml", "").environment().environment("prod").unit("app")
+    opened(world, *trial_merge(with_workflows(world)))
+    [note] = re.findall("NYL-STATE-MISSING.*", comment_of(world, "dev", "prod", exits=0))
+    assert "nyl has no record of dev, prod yet. Terraform's state is not affected." in note
+    assert "`nyl state init --all`" in note
+
+
+@pytest.mark.parametrize("deploys", [False, True])
+@pytest.mark.parametrize("change", ["readme", "unit", "environment"])
+def test_without_a_state_only_a_difference_from_the_base_is_news(tmp_path, deploys, change):
+    world = World(tmp_path).environment().unit("app").write(*PLANS)
+    if deploys:
+        with_workflows(world)
+    world.commit()
+    world.write("README.md", "New\n")
+    if change == "unit":
+        world.unit("other")
+    name = "prod" if change == "environment" else "dev"
+    opened(world, *trial_merge(world.environment(name)))
+    report = written_report(json.loads(world.plan("--preview", "-e", name).stdout))
+    assert report.has_news == (change != "readme")
+    assert bool(report.diagnostics) == deploys
+
+
+def test_a_project_with_a_state_is_deployed_even_if_its_workflows_only_plan(tmp_path):
+    world = World(tmp_path).environment().unit("app").write(*PLANS).initialise()
+    opened(world, *trial_merge(world.environment("prod")))
+    assert "`nyl state init -e prod`" in comment_of(world, "dev", "prod", exits=0)
+
+
+def test_plans_without_deployments_show_only_changed_units_and_nonempty_plans(tmp_path):
+    world = World(tmp_path).environment().write(*PLANS).unit("script").unit("empty", plan=["true"])
+    world.unit("drifted", plan=["echo", "1 to change"]).commit()
+    opened(world, *trial_merge(world.unit("new", dependsOn=[{"unit": "empty"}])))
+    comment = comment_of(world, "dev", exits=2)
+    assert comment.startswith("## Plan of `dev`: 1 to execute; already pending on `main`: 1 to execute\n")
+    assert "4 units, 2 of them unchanged." in comment
 
 
 def test_an_environment_that_a_release_branch_adds_is_planned_from_its_pull_request(tmp_path: Path) -> None:
