@@ -14,7 +14,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.mask_commands import requested_masks
 from nyl.core.masking import DisplayMasker, Masker, RunnerValues, revealed_secrets
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.process.scratch import remove_tree, scratch_folder
+from nyl.core.process.scratch import remove_tree, scratch_folder, short_path
 from nyl.core.process.supervision import GRACE_SECONDS
 from nyl.core.structs import replace
 from nyl.core.tool_result import ToolResult
@@ -106,10 +106,12 @@ class UnitContext:
     """False for a teardown that Terragrunt's `exclude` blocks in the deployed commit do not decide."""
     other_preview_spec: Callable[[], Mapping[str, Any] | None] = _no_spec
     """For an execution in a preview: renders the unit's spec for a preview with another name, or returns None."""
+    stops_with_sigint: bool = False
+    """The driver sets this if its tools shut down as Terraform does. See `nyl.core.process.shutdown`."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
-        self.variables = {**self.variables, "TMPDIR": str(self._scratch)}
+        self.variables = {**self.variables, "TMPDIR": str(short_path(self._scratch))}
 
     @property
     def cache(self) -> Path:
@@ -190,6 +192,7 @@ class UnitContext:
             capture_stdout=capture_stdout,
             stdout=None if stdout is None else stdout.feed,
             capture_filter=self.capture_filter,
+            stops_with_sigint=self.stops_with_sigint,
         )
         result = run_tool(call)
         for stream in (transcript, stdout):

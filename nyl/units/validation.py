@@ -410,7 +410,8 @@ def _is_temporary_path(unit: ResolvedUnit, context: UnitContext, value: object) 
         return False
     root = context.roots.get("", context.checkout)
     if Path(value).is_absolute():
-        return any(Path(value).is_relative_to(each) for each in (root, root.resolve(), context.temporary))
+        tmpdir = context.variables.get("TMPDIR", context.temporary)
+        return any(Path(value).is_relative_to(each) for each in (root, root.resolve(), context.temporary, tmpdir))
     directory = str(unit.spec.get("workingDir", ".")) if unit.kind == "Command" else "."
     path = Path(os.path.normpath(context.located(directory) / value))
     if context.source is None or not path.is_relative_to(root):

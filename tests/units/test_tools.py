@@ -3,6 +3,7 @@
 import os
 import resource
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -35,7 +36,7 @@ def cancel_when(bench: Bench, path: Path, *numbers: int) -> threading.Thread:
 
 
 def open_descriptors() -> set[str]:
-    return {each.name for each in Path("/proc/self/fd").iterdir()}
+    return {each.name for each in Path("/dev/fd").iterdir()}
 
 
 def test_a_hanging_tool_is_signalled_at_its_deadline_and_leaves_the_unit_uncertain(bench: Bench) -> None:
@@ -85,7 +86,7 @@ def test_children_that_exit_or_time_out_get_no_warning(bench: Bench, script: str
     assert not bench.context.warnings
 
 
-@pytest.mark.parametrize("start", ["sleep 60", "setsid sleep 60"])
+@pytest.mark.parametrize("start", ["sleep 60", "python3 -c 'import os, time; os.setsid(); time.sleep(60)'"])
 def test_children_that_hold_the_streams_do_not_hang_the_unit(bench: Bench, start: str) -> None:
     started = time.monotonic()
 
@@ -150,6 +151,7 @@ def test_any_bytes_come_out_as_lines_of_text(bench: Bench, script: str, shown: l
 
 
 @pytest.mark.slow
+@pytest.mark.linux  # the unit of ru_maxrss
 @pytest.mark.parametrize("flood", ["yes | head -c 50000000", "head -c 50000000 /dev/zero"])
 def test_a_flood_is_cut_with_a_note_and_little_memory(bench: Bench, flood: str) -> None:
     shown = 0
@@ -231,16 +233,30 @@ def test_a_tool_of_a_run_has_30_seconds_to_end() -> None:
     assert UnitContext.grace == 30
 
 
-def test_a_second_signal_kills_immediately(bench: Bench) -> None:
-    bench.context.grace = 60
-    thread = cancel_when(bench, bench.checkout / "ready", signal.SIGINT, signal.SIGINT)
-    started = time.monotonic()
+def test_a_second_signal_is_forwarded_and_ends_the_grace_period(bench: Bench) -> None:
+    bench.context.grace = 3600
+    replies = {"ready": signal.SIGINT, "INT": signal.SIGTERM}
+    bench.context.sink = lambda line: line in replies and bench.cancellation.cancel(replies[line])
 
-    outcome = bench.sh("trap '' INT TERM; touch ready; while :; do sleep 0.02; done")
+    outcome = bench.sh("trap 'echo INT' INT; trap ': > TERM' TERM; echo ready; while :; do sleep 0.02; done")
 
-    thread.join()
     assert isinstance(outcome, Uncertain)
-    assert time.monotonic() - started < 10
+    assert (bench.checkout / "TERM").exists()
+
+
+def test_a_tool_that_outlives_its_wrapper_gets_both_interrupts(bench: Bench) -> None:
+    bench.context.grace = 3600
+    bench.context.stops_with_sigint = True
+    bench.context.sink = lambda _: bench.cancellation.cancel(signal.SIGTERM)
+    bench.program(
+        "tool",
+        "#!/bin/sh\n"
+        "first() { trap ': > unlocked; exit 1' INT; kill -9 $PPID 2> /dev/null; echo stopping; }\n"
+        "trap first INT; echo ready; while :; do sleep 0.02; done\n",
+    )
+
+    assert isinstance(bench.sh("trap : INT; ./tool; exit"), Uncertain)
+    assert (bench.checkout / "unlocked").exists()
 
 
 def test_nothing_starts_after_a_cancel(bench: Bench) -> None:
@@ -282,15 +298,17 @@ def test_no_descriptors_and_processes_are_left(bench: Bench) -> None:
 def test_a_tool_inherits_no_descriptor(bench: Bench) -> None:
     with Path("/dev/null").open() as file:
         os.set_inheritable(file.fileno(), True)
-        bench.sh("ls /proc/self/fd | wc -l")
+        is_open = f"import os; print(os.path.exists('/dev/fd/{file.fileno()}'))"
+        bench.command([sys.executable, "-c", is_open])
 
-    assert int(bench.lines[0]) <= 4
+    assert bench.lines == ["False"]
 
 
 def test_tools_are_watched_where_the_system_has_no_process_descriptors(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(os, "pidfd_open")
+    for name in ("pidfd_open", "waitid"):
+        monkeypatch.delattr(os, name, raising=False)
 
     assert isinstance(bench.sh("echo one; exit 3"), Failed)
     assert isinstance(bench.sh("sleep 60", seconds=0.3), Uncertain)

@@ -38,10 +38,13 @@ class CancellationToken:
         """Set by the first cancellation: tools shut down gracefully."""
 
         self.hurried = _Flag()
-        """Set by the second cancellation: tools are killed."""
+        """Set by the second cancellation: tools are signalled again, and killed soon after."""
 
         self.signal = signal.SIGTERM
         """The signal forwarded to tools."""
+
+        self.second_signal = signal.SIGTERM
+        """The signal forwarded once `hurried` is set."""
 
     @property
     def cancelled(self) -> bool:
@@ -49,11 +52,13 @@ class CancellationToken:
         return self.requested.up
 
     def cancel(self, number: int = signal.SIGTERM) -> None:
-        """Forward a signal to running tools, sending SIGHUP as SIGTERM. A second call kills them."""
+        """Forward a signal to running tools, sending SIGHUP as SIGTERM. A second call ends their grace period."""
+        forwarded = signal.SIGINT if number == signal.SIGINT else signal.SIGTERM
         if self.requested.up:
+            self.second_signal = forwarded
             self.hurried.raise_()
             return
-        self.signal = signal.SIGINT if number == signal.SIGINT else signal.SIGTERM
+        self.signal = forwarded
         self.requested.raise_()
 
 

@@ -1,7 +1,7 @@
 """Temporary directories, and cleanup of those left by killed processes.
 
 A directory stays locked while its process runs, or a tool or watchdog that inherited the lock. Its name includes the
-boot ID, so machines that share a temporary directory remove only their own.
+machine's ID, so machines that share a temporary directory remove only their own.
 """
 
 import os
@@ -9,6 +9,7 @@ import re
 import shutil
 import tempfile
 import threading
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
@@ -21,10 +22,15 @@ from nyl.core.system import try_lock
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _TRIES = 3
 """Attempts to create a directory, since a concurrent cleanup can remove it before it is locked."""
+_MAX_TMPDIR_BYTES = 71
+"""A socket's path is limited to 103 bytes on macOS, and Python's multiprocessing adds 32 to TMPDIR."""
+_SHORT_PLACE = Path("/tmp")
 
 _guard = threading.Lock()
 _held: dict[Path, int] = {}
 """This process's directories and their lock descriptors."""
+_links: dict[Path, Path] = {}
+"""The links that `short_path` created, by their target. Each is in a temporary directory of its own."""
 
 
 def make_folder(what: str) -> Path:
@@ -32,23 +38,44 @@ def make_folder(what: str) -> Path:
 
     The first call also starts the cleanup of abandoned directories.
     """
-    boot = _boot_id()
-    place = _real_path(Path(tempfile.gettempdir()))
-    if boot is not None:
-        start_sweep(place)
-    for _ in range(_TRIES if boot is not None else 0):
-        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{what}-{boot}-", dir=place))
+    return _make_folder(what, Path(tempfile.gettempdir()))
+
+
+def short_path(path: Path) -> Path:
+    """Return a path to a subdirectory of a temporary directory that is short enough for TMPDIR, if possible.
+
+    Tools create sockets in TMPDIR. A long path is replaced by one through a link in /tmp, so the files stay on the
+    disk that the user chose. The link is removed with the temporary directory.
+    """
+    folder = path.parent
+    if len(os.fsencode(path)) <= _MAX_TMPDIR_BYTES or folder not in _held:
+        return path
+    with suppress(OSError):
+        if folder not in _links:
+            _links[folder] = _make_folder("link", _SHORT_PLACE) / "to"
+            _links[folder].symlink_to(folder)
+        return _links[folder] / path.name
+    return path
+
+
+def _make_folder(what: str, parent: Path) -> Path:
+    place = _real_path(parent)
+    start_sweep(place)
+    for _ in range(_TRIES):
+        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{what}-{_machine_id()}-", dir=place))
         descriptor = _lock_directory(folder)
         if descriptor is not None:
             with _guard:
                 _held[folder] = descriptor
             return folder
         shutil.rmtree(folder, ignore_errors=True)
-    return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=place))  # Without a boot ID, cleanup skips it.
+    return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=place))  # Without the ID, cleanup skips it.
 
 
 def drop_folder(folder: Path) -> None:
     """Remove a temporary directory as far as possible and release its lock."""
+    if link := _links.pop(folder, None):
+        drop_folder(link.parent)
     try:
         remove_tree(folder)
     finally:
@@ -94,7 +121,7 @@ def duplicated_locks() -> Iterator[tuple[int, ...]]:
 
 def sweep(place: Path) -> None:
     """Remove this user's abandoned temporary directories in `place`."""
-    pattern = re.compile(rf"nyl-[a-z]+-{_boot_id()}[0-9a-f]*-[a-z0-9_]+")
+    pattern = re.compile(rf"nyl-[a-z]+-{_machine_id()}[0-9a-f]*-[a-z0-9_]+")
     with suppress(OSError), os.scandir(place) as entries:
         for entry in entries:
             if pattern.fullmatch(entry.name):
@@ -137,12 +164,12 @@ def _real_path(path: Path) -> Path:
 
 
 @cache
-def _boot_id() -> str | None:
-    """Return a prefix of the boot ID. Tools create sockets in TMPDIR, whose paths are limited to about 100 bytes."""
+def _machine_id() -> str:
+    """Return six hexadecimal digits from the boot ID, or from the host name on systems without one."""
     try:
         return _BOOT_ID.read_text()[:6]
     except OSError:
-        return None
+        return f"{zlib.crc32(os.fsencode(os.uname().nodename)):08x}"[:6]
 
 
 def _unlock_and_retry(top: Path, remove: Callable[[str], Any], path: str, _error: object) -> None:

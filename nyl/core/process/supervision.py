@@ -4,6 +4,7 @@ import io
 import os
 import select
 import signal
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -13,6 +14,7 @@ from subprocess import Popen  # noqa: TID251 -- only used as a type
 from msgspec import Struct
 
 from nyl.core.process.cancellation import CANCELLING_SIGNALS, CancellationToken
+from nyl.core.process.shutdown import Shutdown
 from nyl.core.tool_result import ToolResult
 
 _PROC = Path("/proc")
@@ -51,6 +53,8 @@ class ToolCall(Struct, frozen=True):
     """If set, receives stdout separately from stderr."""
     capture_filter: Callable[[bytes], bytes] | None = None
     """If set, receives each chunk of captured stdout and returns the bytes to keep."""
+    stops_with_sigint: bool = False
+    """Whether the tool shuts down as Terraform does. See `nyl.core.process.shutdown`."""
 
 
 class Supervision:
@@ -68,7 +72,9 @@ class Supervision:
         self._cancelled = False
         self._ended = False
         self._killed_children = False
-        self._kill_at: float | None = None
+        self._exit_code: int | None = None
+        self._exit_signal: int | None = None
+        self._shutdown = Shutdown(call.grace, stops_with_sigint=call.stops_with_sigint)
         self._exit_fd = _exit_descriptor(pid)
         self._watch(stdout, self._capture if call.capture_stdout else call.stdout or call.public)
         if stderr is not None:
@@ -81,15 +87,14 @@ class Supervision:
         """Wait for the tool to exit and return its result."""
         try:
             while not self._ended:
-                self._handle(self._poller.poll(self._poll_timeout_ms()))
-                self._enforce()
+                self._step()
         finally:
             if self._exit_fd is not None:
                 os.close(self._exit_fd)
-        code, number = self._finish()
+        self._finish()
         return ToolResult(
-            code,
-            signal=number,
+            self._exit_code,
+            signal=self._exit_signal,
             timed_out=self._timed_out,
             cancelled=self._cancelled,
             stdout=self._captured.getvalue(),
@@ -109,9 +114,18 @@ class Supervision:
         self._captured.write(data[:room])
         self._truncated |= len(data) > room
 
+    def _step(self) -> None:
+        self._handle(self._poller.poll(self._poll_timeout_ms()))
+        self._enforce()
+
+    @property
+    def _deadline(self) -> float | None:
+        return None if self._timed_out or self._ended else self._call.deadline
+
     def _poll_timeout_ms(self) -> int | None:
-        ends = [end for end in (self._kill_at, None if self._timed_out else self._call.deadline) if end is not None]
-        if self._exit_fd is None:
+        ends = [end for end in (self._shutdown.next_at, self._deadline) if end is not None]
+        # No event announces the exit of a tool without a pidfd, or of its children.
+        if self._exit_fd is None or self._ended:
             ends.append(time.monotonic() + _POLL_SECONDS)
         return max(0, int((min(ends) - time.monotonic()) * 1000) + 1) if ends else None
 
@@ -121,14 +135,29 @@ class Supervision:
                 self._read(descriptor)
             elif descriptor == self._exit_fd:
                 self._poller.unregister(descriptor)
+                self._reap(0)
                 self._ended = True
             elif descriptor == self._call.cancellation.requested.fileno():
                 self._cancel()
             else:
                 self._poller.unregister(descriptor)
-                self._kill_at = time.monotonic()
-        if self._exit_fd is None:
-            self._ended = _has_exited(self._pid)
+                self._shutdown.hurry(time.monotonic(), self._call.cancellation.second_signal)
+        if self._exit_fd is None and not self._ended:
+            self._ended = self._reap(os.WNOHANG)
+
+    def _reap(self, options: int) -> bool:
+        """Return whether the tool has exited, and keep its status if that is available."""
+        try:
+            pid, status = os.waitpid(self._pid, options)
+        except ChildProcessError:  # reaped elsewhere, or supervised by a watchdog, which is not its parent
+            return not _is_running(self._pid)
+        if pid == 0:
+            return False
+        if os.WIFSIGNALED(status):
+            self._exit_signal = os.WTERMSIG(status)
+        else:
+            self._exit_code = os.WEXITSTATUS(status)
+        return True
 
     def _read(self, descriptor: int) -> None:
         try:
@@ -161,42 +190,34 @@ class Supervision:
         self._poller.unregister(token.requested.fileno())
         self._poller.register(token.hurried.fileno(), select.POLLIN)
         self._cancelled = True
-        self._terminate(token.signal)
-
-    def _terminate(self, number: int) -> None:
-        signal_group(self._pid, number)
-        latest = time.monotonic() + self._call.grace
-        self._kill_at = latest if self._kill_at is None else min(self._kill_at, latest)
+        self._shutdown.request(time.monotonic(), token.signal)
 
     def _enforce(self) -> None:
         now = time.monotonic()
-        deadline = self._call.deadline
-        if deadline is not None and now >= deadline and not (self._timed_out or self._ended):
+        if self._deadline is not None and now >= self._deadline:
             self._timed_out = True
-            self._terminate(signal.SIGTERM)
-        if self._kill_at is not None and now >= self._kill_at:
-            signal_group(self._pid, signal.SIGKILL)
-            self._kill_at = None
+            self._shutdown.request(now, signal.SIGTERM)
+        for number in self._shutdown.take_due(now):
+            signal_group(self._pid, number)
 
-    def _finish(self) -> tuple[int | None, int | None]:
-        """Reap the tool and kill the rest of its group. The group ID cannot be reused while it has members."""
+    def _finish(self) -> None:
+        """Kill the rest of the tool's group. The group ID cannot be reused while it has members."""
         group = self._pid
-        code, number = _reap(self._pid)
         if self._timed_out or self._cancelled:
-            # The tool's children were signalled too and get the same grace period.
-            self._drain_until(self._kill_at or 0.0, lambda: not group_is_alive(group))
+            # The tool may be only a wrapper, so its children get the rest of the shutdown.
+            while self._shutdown.next_at is not None and group_is_alive(group):
+                self._step()
         else:
             # A child may be about to exit, such as a `tee` that still has output to flush.
             self._drain_until(time.monotonic() + _SETTLE_SECONDS, lambda: not group_is_alive(group))
             self._killed_children = group_is_alive(group) and not self._call.cancellation.cancelled
         signal_group(group, signal.SIGKILL)
         self._drain_until(time.monotonic() + _SETTLE_SECONDS, lambda: not self._streams)
-        return code, number
 
     def _drain_until(self, end: float, done: Callable[[], bool]) -> None:
         while not done():
             remaining = end - time.monotonic()
-            if remaining <= 0 or self._call.cancellation.hurried.up:
+            if remaining <= 0:
                 return
             for descriptor, _ in self._poller.poll(int(min(remaining, _POLL_SECONDS) * 1000) + 1):
                 if descriptor in self._streams:
@@ -207,28 +228,17 @@ class Supervision:
 
 def _exit_descriptor(pid: int) -> int | None:
     """Return a pidfd that becomes readable on exit, or None if unsupported."""
-    with suppress(AttributeError, OSError):
-        return os.pidfd_open(pid)
+    if sys.platform == "linux":
+        with suppress(AttributeError, OSError):
+            return os.pidfd_open(pid)
     return None
 
 
-def _has_exited(pid: int) -> bool:
+def _is_running(pid: int) -> bool:
     try:
-        return os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
-    except ChildProcessError:  # reaped elsewhere, or supervised by a watchdog, which is not its parent
-        with suppress(ProcessLookupError):
-            return not group_is_alive(os.getpgid(pid))
-        return True
-
-
-def _reap(pid: int) -> tuple[int | None, int | None]:
-    """Return the exit code and signal. Both are None if the process was reaped elsewhere."""
-    try:
-        _, status = os.waitpid(pid, 0)
-    except ChildProcessError:
-        return None, None
-    code = os.waitstatus_to_exitcode(status)
-    return (code, None) if code >= 0 else (None, -code)
+        return group_is_alive(os.getpgid(pid))
+    except ProcessLookupError:
+        return False
 
 
 def start_detached(start: Callable[[], Popen[bytes]]) -> Popen[bytes]:

@@ -36,7 +36,8 @@ def watchdog(call: ToolCall, streams: Sequence[int]) -> Iterator[Callable[[int],
     temporary directories, so that the next run does not remove them while the tool runs.
     """
     deadline = "" if call.deadline is None else str(call.deadline)
-    command = [sys.executable, "-P", "-m", __name__, deadline, str(call.grace), *map(str, streams)]
+    sigint = "sigint" if call.stops_with_sigint else ""
+    command = [sys.executable, "-P", "-m", __name__, deadline, str(call.grace), sigint, *map(str, streams)]
     with ExitStack() as stack:
         # The read end stays open here too, so that writing cannot fail if the watchdog was killed.
         read, write = open_pipe(stack)
@@ -69,7 +70,7 @@ def open_pipe(reading: ExitStack, writing: ExitStack | None = None) -> tuple[int
     return read, write
 
 
-def _take_over(deadline: str, grace: str, *arguments: str) -> None:
+def _take_over(deadline: str, grace: str, sigint: str, *arguments: str) -> None:
     """Supervise the tool of a killed nyl. `arguments` are the descriptors of its output, then its process ID."""
     streams = [int(stream) for stream in arguments[:-1]]
     pid = arguments[-1]
@@ -77,7 +78,9 @@ def _take_over(deadline: str, grace: str, *arguments: str) -> None:
     if not pid:  # nyl was killed while it started the tool
         _discard(streams, end + float(grace))
         return
-    call = ToolCall((), Path(), {}, lambda _: None, CancellationToken(), end, float(grace))
+    call = ToolCall(
+        (), Path(), {}, lambda _: None, CancellationToken(), end, float(grace), stops_with_sigint=bool(sigint)
+    )
     Supervision(int(pid), streams[0], streams[1] if streams[1:] else None, call).result()
 
 

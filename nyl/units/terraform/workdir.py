@@ -347,6 +347,8 @@ def _file_errors() -> Iterator[None]:
 def _prepare(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
 ) -> Workdir:
+    if isinstance(context, UnitContext):
+        context.stops_with_sigint = True
     directory = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
     if not (unit.spec.get("terragrunt") or any(module_files(directory))):
         raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)

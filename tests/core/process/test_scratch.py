@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from nyl.core.process.scratch import drop_folder, make_folder, scratch_folder, start_sweep, sweep
+from nyl.core.process import scratch
+from nyl.core.process.scratch import drop_folder, make_folder, scratch_folder, short_path, start_sweep, sweep
+from nyl.units.context import UnitContext
 from tests.support.faults.gates import wait_until
 
 LEAVE = """
@@ -105,3 +107,19 @@ def test_a_directory_that_is_deleted_already_changes_nothing_around_it(tmp_path:
     directory.rmdir()
     drop_folder(directory)
     assert tmp_path.stat().st_mode & 0o7777 == 0o1777
+
+
+def test_a_tool_can_create_a_socket_however_long_the_temporary_directory_is(tmp_path: Path) -> None:
+    listen = "import os, socket; socket.socket(socket.AF_UNIX).bind(os.environ['TMPDIR'] + '/' + 's' * 31)"
+    with scratch_folder("long" * 25) as directory:
+        context = UnitContext(tmp_path, directory, {})
+        context.start_over()
+        assert context.run([sys.executable, "-c", listen]).exit_code == 0
+        assert (directory / "tmp" / ("s" * 31)).is_socket()
+    assert not Path(context.variables["TMPDIR"]).parents[1].exists()
+
+
+def test_a_long_path_is_kept_if_no_link_can_be_created(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scratch, "_SHORT_PLACE", tmp_path / "missing")
+    with scratch_folder("long" * 25) as directory:
+        assert short_path(directory / "tmp") == directory / "tmp"

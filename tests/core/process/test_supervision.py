@@ -16,7 +16,7 @@ from nyl.core.tool_result import ToolResult
 from nyl.git.process import Gateway
 from tests.support.tools import tool
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="Python uses vfork only on Linux")
+pytestmark = pytest.mark.linux  # Python uses vfork only there
 
 
 def kill_next_children(monkeypatch: pytest.MonkeyPatch, *numbers: int) -> list[int]:

@@ -18,20 +18,29 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.scratch import make_folder
 from nyl.core.process.supervision import ToolCall
 from nyl.core.process.tools import run_tool
-script, seconds, separate = sys.argv[1:]
+from nyl.core.structs import replace
+script, seconds, separate, stop = sys.argv[1:]
 variables = dict(os.environ, UNIT=str(make_folder("unit")))
 deadline = time.monotonic() + float(seconds)
 def die(_):
     os.kill(os.getpid(), 9)
 call = ToolCall(["sh", "-c", script], Path.cwd(), variables, die, CancellationToken(), deadline, 1, bool(separate))
-run_tool(call)
+run_tool(replace(call, stops_with_sigint=stop == "INT"))
 """
 
 
-def orphan(directory: Path, script: str, seconds: str, separate: str = "") -> int:
+def orphan(directory: Path, script: str, seconds: str, separate: str = "", stop: str = "TERM") -> int:
     """Run a script under a process that is killed at the first output, and return the script's process ID."""
     environ = {**os.environ, "TMPDIR": str(directory)}
-    command = [sys.executable, "-c", _NYL, script.replace("KILL_NYL", "echo $$ > pid; echo >&2"), seconds, separate]
+    command = [
+        sys.executable,
+        "-c",
+        _NYL,
+        script.replace("KILL_NYL", "echo $$ > pid; echo >&2"),
+        seconds,
+        separate,
+        stop,
+    ]
     assert subprocess.run(command, cwd=directory, env=environ, check=False).returncode == -9
     return int((directory / "pid").read_text())
 
@@ -51,8 +60,9 @@ def test_the_tool_finishes_and_keeps_its_directories(tmp_path: Path, separate: s
     assert sorted(path.name for path in tmp_path.iterdir()) == ["done", "go", "pid"]
 
 
-def test_after_its_timeout_the_tool_is_terminated_and_then_killed(tmp_path: Path) -> None:
-    script = "trap 'echo stopping; : > terminated' TERM; KILL_NYL; while :; do sleep 0.05; done"
-    tool = orphan(tmp_path, script, "2")
+@pytest.mark.parametrize("stop", ["TERM", "INT"])
+def test_after_its_timeout_the_tool_is_terminated_and_then_killed(tmp_path: Path, stop: str) -> None:
+    script = f"trap 'echo stopping; : > terminated' {stop}; KILL_NYL; while :; do sleep 0.05; done"
+    tool = orphan(tmp_path, script, "2", stop=stop)
     wait_until(lambda: not group_is_alive(tool) and is_cleaned_up(tmp_path))
     assert (tmp_path / "terminated").exists()

@@ -60,9 +60,6 @@ def _become(argv: list[str]) -> NoReturn:
 
 
 def _run_own(settings: dict[str, Any], arguments: list[str]) -> int:
-    # nyl signals the whole process group. Passing on Terragrunt's copy would make the tool exit without saving state.
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: None)
     file = Path(settings["records"], CALL)
     command = settings["command"]
     call = _describe(arguments, settings["root"])
@@ -74,6 +71,9 @@ def _run_own(settings: dict[str, Any], arguments: list[str]) -> int:
     if call["unplanned"]:
         return 1
     argv = [settings["tool"], command, *call["arguments"]]
+    # nyl signals the whole process group. Passing on Terragrunt's copy would make the tool exit without saving state.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: None)
     status = subprocess.call(argv, stdout=_TOOL_STDOUT, env=call["variables"]) if command else 0
     if command == "plan" and status in (0, 2):
         copy_plan(arguments, Path.cwd(), Path(settings["root"]))
@@ -178,4 +178,5 @@ def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # exit without a traceback
     sys.exit(main(sys.argv[1:]))
