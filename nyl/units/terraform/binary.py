@@ -26,7 +26,7 @@ from nyl.core.canonical import digest
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tool_result import NOT_ON_PATH
-from nyl.project.files.version_files import nearest_version_file, read_file
+from nyl.project.files.version_files import VersionFile, nearest_version_file, read_file
 from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
@@ -153,9 +153,7 @@ class Binary(Struct, frozen=True, dict=True):
 
 def with_file_version(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> ResolvedUnit:
     """Default `spec.version` to the module's version file. That file is an input, so the execution key covers it."""
-    root = context.located("/", SOURCE).resolve()
-    directory = os.path.relpath(folder, root)
-    file = nearest_version_file(_PRODUCTS[program], directory, partial(read_file, root))
+    file = _version_file(program, context, folder)
     if file is None:
         return unit
     version = unit.spec.get("version", file.version)
@@ -306,6 +304,12 @@ def may_hold_ephemeral_variables(program: str, version: str, texts: Iterable[byt
     return release(version) >= _EPHEMERAL_SINCE[program] and any(b"ephemeral" in text for text in texts)
 
 
+def _version_file(program: str, context: ExecutionContext, folder: Path) -> VersionFile | None:
+    root = context.located("/", SOURCE).resolve()
+    directory = os.path.relpath(folder, root)
+    return nearest_version_file(_PRODUCTS[program], directory, partial(read_file, root))
+
+
 def _find_version(
     program: str, on_path: Sequence[Path], unit: ResolvedUnit, context: ExecutionContext, folder: Path | None
 ) -> Binary:
@@ -329,16 +333,20 @@ def _find_version(
         found[_location(path)] = f"{path} ({version})"
     for path in installed_versions(program, _ANY_VERSION, variables):
         found.setdefault(_location(path), str(path))
-    raise _missing_version(f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables)
+    reason = _missing_version(f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables)
+    file = folder and _version_file(program, context, folder)
+    if file and file.version == wanted:
+        reason += f". The version is set in {file.path}; if that file is outdated, correct it and deploy the unit"
+    raise _version_error(reason)
 
 
-def _missing_version(tool: str, found: Sequence[str], *, in_actions: bool) -> TerraformError:
+def _missing_version(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
     """The advice does not include another `spec.version`, because a teardown or verification uses the recorded one."""
     others = f"; found {enumerated(found, _MAX_LISTED)}" if found else ""
     advice = "install it with a version manager such as tenv or mise, or add its directory to PATH"
     if in_actions:
         advice = "add a step that installs it to .github/actions/nyl-setup/action.yml, or to your own workflow"
-    return _version_error(f"the unit requires {tool}, which is not installed{others}; {advice}")
+    return f"the unit requires {tool}, which is not installed{others}; {advice}"
 
 
 def _search_path(variables: Mapping[str, str]) -> Iterator[Path]:

@@ -174,7 +174,11 @@ def test_the_nearest_version_file_outside_the_root_is_the_default_version(module
     module.write("0.0.1", ".terraform-version")
     module.applied(size=1)
     module.write("# pinned\r\nv0.0.2\r\n", "infra/.terraform-version")
-    assert "requires terraform 0.0.2" in unfit(module.apply())
+    for outcome in (module.apply(), module.check(), module.destroy()):
+        assert "requires terraform 0.0.2" in unfit(outcome)
+        assert "set in infra/.terraform-version" in unfit(outcome)
+    module.spec["version"] = "0.0.3"
+    assert ".terraform-version" not in unfit(module.apply())
     module.spec["version"] = module.version
     module.applied()
     assert "but infra/.terraform-version specifies 0.0.2" in module.warnings
