@@ -65,6 +65,7 @@ from nyl.units.terraform.plans import (
 )
 from nyl.units.terraform.preflight import exposed_secrets, preflight
 from nyl.units.terraform.sensitive import mask_variables
+from nyl.units.terraform.withheld_inputs import check_withheld_inputs
 from nyl.units.terraform.workdir import Preparation, Purpose, Workdir, open_workdir, prepared, with_workspace
 from nyl.units.withheld import Preflight, Start
 
@@ -308,6 +309,14 @@ class _Plan:
 
             refuse_imports(self.workdir, self.saved.document)
 
+    def check_inputs(self) -> None:
+        if not self.saved.is_empty:
+            check_withheld_inputs(self.workdir, lambda: self.declarations().variables, self._json)
+
+    def _json(self) -> bytes:
+        self.saved = with_document(self.workdir, self.saved)
+        return self.saved.json
+
     def confirm(self) -> Failed | AwaitingApproval | None:
         return self.workdir.context.confirm(self.without_text, self.text)
 
@@ -333,6 +342,7 @@ def _confirmed_plan(workdir: Workdir) -> _Plan | Failed | AwaitingApproval:
     selected = with_workspace(workdir)
     plan = _Plan(selected, make_plan(selected, state=StateUse.CLAIM if workdir.workspace_exists else None))
     plan.check_imports()
+    plan.check_inputs()
     return plan.confirm() or plan
 
 

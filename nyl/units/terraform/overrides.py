@@ -32,7 +32,7 @@ def find_override(
 ) -> Override | None:
     """Return the first option for which the spec has another value. `locate` finds the files that the spec lists."""
     for option, (values, files) in _FIELDS.items():
-        for name, passed in _passed(arguments, option, module):
+        for name, passed in option_assignments(arguments, option, module):
             layers = [(f"`{name}` in {file}", file_assignments(locate(file))) for file in spec.get(files, ())]
             layers.append((f"`spec.{values}.{name}`", spec.get(values, {})))
             declared = [(origin, layer[name]) for origin, layer in layers if name in layer]
@@ -49,7 +49,8 @@ def file_assignments(file: Path) -> dict[str, Any]:
     return {}
 
 
-def _passed(arguments: str, option: str, module: Path) -> Iterator[tuple[str, Any]]:
+def option_assignments(arguments: str, option: str, module: Path) -> Iterator[tuple[str, Any]]:
+    """Yield the names and values that an option sets, directly or through a file."""
     for value in option_values(arguments, option):
         name, is_assignment, text = value.partition("=")
         if is_assignment and option != "var-file":

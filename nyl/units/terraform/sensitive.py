@@ -116,7 +116,7 @@ def mask_variables(workdir: Workdir) -> None:
         if (text := workdir.environment.get(f"TF_VAR_{name}")) is not None:
             is_collection = text.lstrip().startswith(("[", "{"))
             values[name] = [text, assignments("value", f"value = {text}".encode()) if is_collection else None]
-    for file in _var_files(workdir) if values else ():
+    for file in variable_files(workdir) if values else ():
         with suppress(OSError, ValueError):  # the tool reports an unreadable file
             values |= {
                 name: value for name, value in assignments(file.name, file.read_bytes()).items() if name in values
@@ -255,7 +255,7 @@ def _without_type(value: Any) -> Any:
     return value["value"] if is_type else value
 
 
-def _var_files(workdir: Workdir) -> list[Path]:
+def variable_files(workdir: Workdir) -> list[Path]:
     """Return the variable files in increasing order of precedence."""
     patterns = ("*.auto.tfvars", "*.auto.tfvars.json")
     automatic = sorted(file for pattern in patterns for file in workdir.folder.glob(pattern))

@@ -319,3 +319,23 @@ esac
     world.git("clean", "-ffdx")
     [backup] = set(re.findall(r"state push (\S+\.tfstate)", failed.stdout))
     assert attributes(Path(backup))["box"]["input"]["value"] == "10.0.0.0/8"
+
+
+def test_a_withheld_tf_var_destroys_nothing_until_the_unit_decides(world: World) -> None:
+    tools.terraform()
+    state = world.tmp / "states" / "app.tfstate"
+    hook = 'variable "token" { default = "" }\nresource "terraform_data" "hook" { count = var.token == "" ? 0 : 1 }\n'
+    world.environment(values={"states": str(state.parent)}).write("infra/app/hook.tf", hook)
+    world.environ["TF_VAR_token"] = "correct-horse"
+    terraform(world, "app", "a", env={"passthrough": ["TF_VAR_token"]}).initialise().reconcile()
+
+    terraform(world, "app", "a").commit()
+    world.plan(environ={"TF_VAR_token": "", "NYL_WITHHELD_VARIABLES": "TF_VAR_token"}, exits=0)
+    stopped = world.reconcile(exits=3)
+    assert stopped.unit("app")["category"] == "variables"
+    assert "correct-horse" not in stopped.stdout + stopped.stderr
+    assert "hook" in attributes(state)
+
+    terraform(world, "app", "a", env={"values": {"TF_VAR_token": None}}).commit()
+    world.reconcile()
+    assert "hook" not in attributes(state)
