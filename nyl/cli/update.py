@@ -71,7 +71,8 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     """Regenerate the GitHub Actions workflows from the project and the [github] section of nyl.toml.
 
     If a file was edited or comes from an earlier release, prints the difference and changes nothing without --force.
-    The setup action is yours, and is written only if it is missing.
+    The setup action is yours, and is written only if it is missing. A project that uses the action without
+    nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """
     from nyl.cli.action.workflows import OPERATION, update_github, update_text
     from nyl.cli.shared.invocation import View, run_operation

@@ -77,6 +77,10 @@ def update_github(workspace: Workspace, action: str | None, *, check_only: bool,
         )
         for pin in retired_pins(workspace.root)
     ]
+    for path, called in update.missing_calls.items():
+        message = f"{path} was not updated, because it needs {called}, which was deleted."
+        fix = "delete it too, or run `nyl init --github` to restore the workflows that deploy each merge"
+        warnings.append(Diagnostic(Code.WORKFLOW_OUTDATED, message, fix, Severity.WARNING))
     project = workspace.worktree
     # `nyl validate` reports a template's errors, which must not prevent an update of the deployment workflows.
     renderings = (project.render_adding(environment, Problems()) for environment in job_environments(project))
@@ -94,7 +98,13 @@ def update_github(workspace: Workspace, action: str | None, *, check_only: bool,
         {"path": change.path, "change": change.verb, **({"diff": change.diff} if change.needs_review else {})}
         for change in update.changes
     ]
-    details = {"changes": changes, "applied": not errors, "action": update.action, "notCarriedOver": list(update.lost)}
+    details = {
+        "changes": changes,
+        "applied": not errors,
+        "action": update.action,
+        "notCarriedOver": list(update.lost),
+        "deploys": update.deploys,
+    }
     return Report(ReportKind.OPERATION, diagnostics=(*warnings, *errors), operation=OPERATION, details=details)
 
 
@@ -103,8 +113,9 @@ def update_text(report: Report) -> str:
     details = report.details
     if "changes" not in details:
         return ""
+    note = "" if details["deploys"] else "To add the workflows that deploy merges, run `nyl init --github`.\n"
     if not details["changes"]:
-        return "The workflows are up to date.\n"
+        return f"The workflows are up to date.\n{note}"
     text = [line for change in details["changes"] if "diff" in change for line in (*lines(change["diff"]), "")]
     if details["notCarriedOver"]:
         text += ["Not carried over to nyl.toml:", *(f"  {one_line(edit)}" for edit in details["notCarriedOver"]), ""]
@@ -113,7 +124,7 @@ def update_text(report: Report) -> str:
         text.append(f"{verb} {one_line(change['path'])}")
     if details["applied"]:
         text.append(f"The workflows use the action {one_line(details['action'])}.")
-    return "".join(f"{line}\n" for line in text)
+    return "".join(f"{line}\n" for line in text) + note
 
 
 def _preview_problems(project: Project, settings: GitHubSettings) -> Iterator[Diagnostic]:

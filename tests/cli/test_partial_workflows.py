@@ -1,0 +1,60 @@
+"""Projects that use only some of the generated workflows."""
+
+import re
+import shutil
+
+import pytest
+
+from nyl.project.scaffold.workflow_templates import is_unedited
+
+HOSTED = ("--action", f"acme/nyl@{'a' * 40}")
+PLAN = ".github/workflows/nyl-plan.yml"
+
+
+def workflows(world):
+    return {path.stem for path in (world.root / ".github/workflows").iterdir()}
+
+
+@pytest.mark.parametrize("kept", [(), ("nyl-plan",), ("nyl-plan", "nyl-operate")])
+def test_an_update_does_not_restore_deleted_deployments(world, kept):
+    world.environment().unit("a", verify=["true"]).nyl("init", "--github", *HOSTED)
+    complete = workflows(world)
+    for name in complete.difference(kept):
+        world.remove(f".github/workflows/{name}.yml")
+
+    assert "`nyl init --github`" in world.write("nyl.toml", '[github]\nrunner = "big"').nyl("update", "github").stdout
+    assert workflows(world) == set(kept)
+    assert all("runs-on: big" in path.read_text() for path in (world.root / ".github/workflows").iterdir())
+    world.nyl("init", "--github", *HOSTED)
+    assert workflows(world) == complete
+
+
+def test_an_update_writes_all_workflows_only_if_none_uses_the_action(world):
+    world.environment().write(".github/workflows/own.yml", "jobs: {plan: {steps: [{uses: acme/nyl@v1}]}}")
+    assert world.report("update", "github").json["details"]["changes"] == []
+    shutil.rmtree(world.root / ".github")
+    world.nyl("update", "github", *HOSTED)
+    assert "nyl-reconcile" in workflows(world)
+
+
+def test_a_workflow_that_calls_a_deleted_one_is_reported_and_not_updated(world):
+    world.environment().nyl("init", "--github", *HOSTED)
+    world.remove(".github/workflows/nyl-reconcile.yml").remove(".github/workflows/nyl-deploy.yml")
+    updated = world.environment("prod").nyl("update", "github")
+    assert "nyl-approve.yml was not updated" in updated.stderr
+    assert "nyl-approve" not in updated.stdout
+
+
+def test_an_edit_that_the_settings_repeat_needs_no_review(world):
+    world.environment().nyl("init", "--github", *HOSTED)
+    world.write(PLAN, (world.root / PLAN).read_text().replace("ubuntu-latest", "ubuntu-26.04"))
+    world.nyl("update", "github", exits=1)
+    world.write("nyl.toml", '[github]\nrunner = "ubuntu-26.04"').nyl("update", "github")
+    assert is_unedited((world.root / PLAN).read_bytes())
+
+
+def test_the_advice_about_the_wheel_removes_it(world):
+    [advice] = re.findall("`nyl (update .*)`", world.environment().nyl("init", "--github").stdout)
+    assert list(world.root.rglob("*.whl"))
+    world.nyl(*advice.split())
+    assert not list(world.root.rglob("*.whl"))
