@@ -29,15 +29,16 @@ def test_quiet_and_off_hide_what_they_name(world: World) -> None:
     quiet = world.nyl("reconcile", "-e", "dev", "--unit", "a", "--quiet-unit-output").stderr
     assert "dev/a: executed in" in quiet
     assert "hello" not in quiet
-    assert "dev/b" not in world.nyl("reconcile", "-e", "dev", "--progress", "off").stderr
+    for command in (["reconcile"], ["reconcile"], ["verify"]):
+        assert world.nyl(*command, "-e", "dev", "--progress", "off").stderr == ""
 
 
 def test_a_log_ends_with_the_summary_on_stderr_unless_the_report_is_json(world: World) -> None:
     world.environment().unit("a").initialise()
-    piped = world.nyl("reconcile", "-e", "dev", "--progress", "off")
-    assert piped.stderr == "\nReconcile complete: 1 executed.\n"
+    piped = world.nyl("reconcile", "-e", "dev")
+    assert piped.stderr.endswith("\nReconcile complete: 1 executed.\n")
     assert "Reconcile" not in piped.stdout
-    assert world.reconcile("--progress", "off").stderr == ""
+    assert "No changes" not in world.reconcile().stderr
 
 
 def test_quick_commands_print_nothing_on_stderr(known: World) -> None:
