@@ -26,7 +26,7 @@ from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH, stored_parents
 from nyl.git.updates import PushResult, RefStore, RefUpdate
 from nyl.git.worktree.status import snapshot_of
-from nyl.state.model.commit_message import OPERATION, parse_transition
+from nyl.state.model.commit_message import OPERATION, RUN_ID, parse_transition
 from nyl.state.model.coordination import Lease
 from nyl.state.model.documents import Hold
 from nyl.state.model.lease import LeaseAvailability, assess_lease, breaks_of, dead_runs
@@ -41,6 +41,7 @@ from nyl.state.storage.errors import (
     branches_disagree,
     checked_out,
     diverged,
+    history_forked,
     history_replaced,
     history_unavailable,
     lease_unavailable,
@@ -110,19 +111,46 @@ class SeenRefs:
     def _loss_error(self, lost: Mapping[str, str], now: Mapping[str, str]) -> NylError:
         refs = self._refs
         remote = self._remote
-        # A deletion, a squash and a force push each need a different fix.
-        if not lost.keys() & now.keys():
+        rewritten = [ref for ref in lost if ref in now]
+        if not rewritten:
             return branches_deleted(refs, remote, now, lost)
+        if self._repository.is_shallow:
+            remote.fetch_depth(FULL_DEPTH, *refs.state)
         if all(ref in now and self._is_replaced(seen, now[ref]) for ref, seen in lost.items()):
             return history_replaced(refs, remote, lost)
-        ref = next(ref for ref in lost if ref in now)
+        # A force push is offered only if it overwrites no run.
+        if any(self._runs_since(lost[ref], now[ref]) for ref in rewritten):
+            return history_forked(refs, remote, lost, now)
+        ref = rewritten[0]
         return diverged(refs, remote, ref, lost[ref], now[ref], restore_commands(remote, lost, now))
 
     def _is_replaced(self, seen: str, tip: str) -> bool:
-        """Check whether the branch was given a new first commit since `seen`, as a squash does."""
+        """Check whether a rewrite lost no result: it copied the last run seen, or squashed the history."""
+        copied = self._runs("-1", seen) & self._runs_since(seen, tip)
+        return bool(copied) or self._is_squashed(seen, tip)
+
+    def _runs_since(self, seen: str, tip: str) -> set[str]:
+        """Return the runs whose commits would be lost if the branch were moved from `tip` to `seen`."""
+        runs = self._runs(tip, f"^{seen}")
+        if not self._repository.is_shallow:
+            return runs
+        # A shallow clone lacks the ancestors of `seen`, so Git lists them too. Run IDs sort by time.
+        last_seen = max(self._runs("-1", seen), default="")
+        return {run for run in runs if run >= last_seen}
+
+    def _runs(self, *revisions: str) -> set[str]:
+        """Return the IDs of the runs in a range of commits. Creating or squashing a state is not a run."""
+        log = self._repository.checked("log", "-z", "--format=%B", *revisions, "--").decode(errors="replace")
+        runs = set()
+        for message in log.split("\0"):
+            trailers = parse_transition(message, with_summary=False).trailers
+            if RUN_ID in trailers and trailers.get(OPERATION) not in (None, "state-init"):
+                runs.add(trailers[RUN_ID])
+        return runs
+
+    def _is_squashed(self, seen: str, tip: str) -> bool:
+        """Check whether the branch was given a new first commit since `seen`."""
         repository = self._repository
-        if repository.is_shallow:
-            self._remote.fetch_depth(FULL_DEPTH, *self._refs.state)
         log = repository.checked("log", "--first-parent", "--max-parents=0", "--format=%H %ct %B", tip, "--")
         root, seconds, message = log.decode(errors="replace").split(" ", 2)
         if OPERATION in parse_transition(message, with_summary=False).trailers or is_ancestor(repository, root, [seen]):

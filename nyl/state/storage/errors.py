@@ -283,13 +283,27 @@ def diverged(
 
 
 def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str]) -> NylError:
-    """Return the error for squashed state refs. The old history may contain a secret, so it is not offered."""
+    """Return the error for a rewrite that lost no run. The old history may contain a secret, so it is not offered."""
     tips = " and ".join(f"{ref} at {commit}" for ref, commit in seen.items())
     return NylError(
         Code.STATE_DIVERGED,
-        f"The state history of {refs.environment} was replaced with a new first commit, for example to remove a "
-        f"secret. This clone last saw {tips}.",
+        f"The state history of {refs.environment} was replaced with a squashed or rewritten copy, for example to "
+        f"remove a secret. This clone last saw {tips}.",
         f"confirm that this was intentional, then use a new clone or accept it with `{_accept_command(refs, remote)}`",
+        environment=refs.environment,
+    )
+
+
+def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], now: Mapping[str, str]) -> NylError:
+    """Return the error for state refs that lost some runs and recorded others, which restoring them would erase."""
+    current = [now[ref] for ref in refs.state if ref in now]
+    lost = " ".join([*seen.values(), "--not", *current])
+    return NylError(
+        Code.STATE_DIVERGED,
+        f"The state history of {refs.environment} was rewritten. It lacks runs that this clone has seen, but restoring "
+        "them would erase runs that it has recorded since.",
+        f"list the lost runs with `{_git(remote)} log {lost}`, accept the new history with "
+        f"`{_accept_command(refs, remote)}`, and hold any unit of those runs that must not run again",
         environment=refs.environment,
     )
 

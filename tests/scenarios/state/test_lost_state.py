@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.manual import code_block
 from tests.support.process.processes import Invocation
+from tests.support.tools import tool
 from tests.support.worlds.world import World
 
 DESIRED, OBSERVED = "refs/heads/nyl/dev/desired", "refs/heads/nyl/dev/observed"
@@ -105,6 +106,39 @@ def test_documented_steps_remove_a_secret(world: World) -> None:
     world.reconcile()
     assert world.ran() == ["second"]
     world.nyl("state", "check", "-e", "dev")
+
+
+@pytest.mark.parametrize("options", [[], ["--depth=1"]])
+@pytest.mark.parametrize("purge", ["--path key.pem --invert-paths", "--replace-text ../secrets.txt"])
+def test_the_fix_after_a_purge_keeps_newer_results(world: World, purge: str, options: list[str]) -> None:
+    laptop = deployed(world.write("key.pem", "secret")).clone("laptop", *options)
+    world.nyl("status", "-e", "dev", cwd=laptop)
+    (world.tmp / "secrets.txt").write_text("hunter2==>removed")
+    shell(world, f"{tool('git-filter-repo', 'run `scripts/tools --system`')} --force {purge}", world.origin)
+    world.reconcile("--reapply", "--unit", "account", "--approve", "account", "--reason", "new", cwd=world.clone("ci"))
+    shell(world, "git fetch && git reset --hard origin/main", laptop)
+    stopped = stops(world.forget(), laptop, "status")
+    assert "rewritten copy" in stopped.stderr
+    assert "git push" not in stopped.stderr
+    follow(world, stopped, laptop, "git for-each-ref")
+    world.reconcile(cwd=laptop)
+    assert world.ran() == []
+
+
+@pytest.mark.parametrize("options", [[], ["--depth=1"]])
+def test_a_reset_is_restored_only_until_another_run_is_recorded(world: World, options: list[str]) -> None:
+    deployed(world).unit("second").commit()
+    world.reconcile()
+    laptop = world.clone("laptop", *options)
+    world.nyl("status", "-e", "dev", cwd=laptop)
+    for ref in (DESIRED, OBSERVED):
+        world.git("update-ref", ref, f"{ref}~1", cwd=world.origin)
+    assert "git push" in stops(world.forget(), laptop, "status").stderr
+    world.reconcile(cwd=world.clone("ci"))
+    before = world.refs()
+    follow(world, stops(world.forget(), laptop, "status"), laptop, "git ")
+    world.reconcile(cwd=laptop)
+    assert (world.ran(), world.refs()) == ([], before)
 
 
 def test_remote_with_another_name_has_the_same_state(world: World) -> None:

@@ -459,6 +459,26 @@ def test_rewritten_state_stops_every_command(world: World, alice: Runner) -> Non
     assert world.names() == STATE
 
 
+def test_no_push_is_offered_over_a_copy_of_the_last_run(world: World, alice: Runner) -> None:
+    alice.reconcile("database")
+    origin = partial(alice.git, f"--git-dir={world.origin}", "-c", "user.name=a", "-c", "user.email=a@example.com")
+    for ref in STATE:
+        message = "Reworded " + origin("log", "-1", "--format=%B", ref)
+        origin("update-ref", ref, origin("commit-tree", "-p", f"{ref}~1", "-m", message, f"{ref}^{{tree}}").strip())
+    error = error_of(alice.store.read).diagnostic
+    assert "rewritten copy" in error.message
+    assert "git push" not in error.fix
+
+
+def test_no_push_is_offered_over_a_run_that_followed_a_reset(world: World, alice: Runner, bob: Runner) -> None:
+    alice.reconcile("database")
+    for ref in STATE:
+        alice.git(f"--git-dir={world.origin}", "update-ref", ref, f"{ref}~1")
+    assert "git push" in error_of(alice.store.read).diagnostic.fix
+    bob.reconcile("cache")
+    assert "git push" not in error_of(alice.store.read).diagnostic.fix
+
+
 def test_a_deleted_state_ref_is_not_a_first_run(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     for ref in STATE:
