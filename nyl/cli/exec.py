@@ -94,7 +94,7 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     from nyl.engine.commands.force_unlock import OPERATION, force_unlock
 
     def unlock(workspace: "Workspace") -> "Report":
-        # `nyl-operate` runs this command without the Action, and the tool loads the unit's configuration.
+        # Up to 0.4.0, `nyl-operate` runs this command without the Action, and the tool loads the unit's configuration.
         if "NYL_ACTION_OPERATION" in workspace.environ:
             from nyl.cli.action.session import check_no_preview
             from nyl.cli.shared.surroundings import surroundings

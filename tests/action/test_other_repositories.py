@@ -18,8 +18,10 @@ from nyl.git.updates import RefUpdate
 from nyl.project.config import load_config
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
+from tests.compatibility.snapshot import FIXTURE
 from tests.support.actions.events import REPOSITORY, push, workflow_dispatch
 from tests.support.actions.runner import ACTION, load
+from tests.support.actions.workflows import artifact_actions
 from tests.support.servers.git_host import READ_TOKEN, WRITE_TOKEN, GitHost, serve_git_host
 from tests.support.servers.github_server import TOKEN
 from tests.support.worlds.world import World
@@ -141,14 +143,13 @@ def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(w
     world.nyl(
         "state", "init", "-e", "dev", environ={"GITHUB_SERVER_URL": host.server.address, "NYL_GIT_TOKEN": WRITE_TOKEN}
     )
-    runner = host.runner(event, actions={LOCAL_ACTION: ACTION, SETUP: world.root / "setup"})
+    actions = {LOCAL_ACTION: ACTION, SETUP: world.root / "setup"}
     inputs = {"operation": "reapply", "environment": "dev", "unit": "app", "id": "", "reason": "Test"}
     secrets = {"REPOSITORIES_TOKEN": WRITE_TOKEN, "MODULES_TOKEN": READ_TOKEN}
-    needs = {"preview": {"outputs": {"encoded": "has-plan=false"}}}
-    run = runner.run_job(
-        workflows / "nyl-operate.yml", "operate", token=TOKEN, inputs=inputs, needs=needs, secrets=secrets
-    )
-    assert (run.failed, run.step("reapply").outputs["result"], WRITE_TOKEN in run.text) == (False, "clean", False), (
+    for job in ("preview", "operate"):
+        runner = host.runner(event, actions=actions, stand_ins=artifact_actions(world.tmp))
+        run = runner.run_job(workflows / "nyl-operate.yml", job, token=TOKEN, inputs=inputs, secrets=secrets)
+    assert (run.failed, run.step("operate").outputs["result"], WRITE_TOKEN in run.text) == (False, "clean", False), (
         run.text
     )
     sent = {"shop": {TOKEN}, "state": {WRITE_TOKEN}, "library": {WRITE_TOKEN}, "modules": {READ_TOKEN}}
@@ -157,7 +158,7 @@ def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(w
 
 def test_the_action_withholds_the_jobs_token_from_later_steps_too(world: World, host: GitHost) -> None:
     world.environment(state={"repository": {"repoURL": host.add("acme/state")}})
-    workflow = generate(world, "") / "nyl-operate.yml"
+    workflow = FIXTURE / "34871043/workflows/nyl-operate.yml"  # it runs nyl in a script
     runner = host.runner(workflow_dispatch(world.commit()), actions={LOCAL_ACTION: ACTION})
     helper = HELPER.replace(READ_TOKEN, WRITE_TOKEN)
     world.git("config", "credential.helper", helper, cwd=runner.workspace)
@@ -171,8 +172,6 @@ def test_every_nyl_step_receives_the_token_and_the_packages(world: World) -> Non
     jobs = [job for file in workflows.iterdir() for job in load(file)["jobs"].values()]
     inputs = [step["with"] for job in jobs for step in job.get("steps", []) if step.get("uses") == LOCAL_ACTION]
     assert {(each["git-token"], each["packages"]) for each in inputs} == {("${{ secrets.T }}", "a==1\n./b")}
-    steps = load(workflows / "nyl-operate.yml")["jobs"]["operate"]["steps"]
-    assert [step["env"]["NYL_GIT_TOKEN"] for step in steps if "exec nyl" in step.get("run", "")] == ["${{ secrets.T }}"]
 
 
 @pytest.mark.slow

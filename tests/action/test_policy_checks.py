@@ -109,10 +109,9 @@ def test_the_preview_of_a_teardown_waives_no_policy(world: World, job: Jobs) -> 
     event = workflow_dispatch(policy(world, command="false", enforcement="approval").commit())
     inputs = {"operation": "teardown", "environment": "dev", "unit": "bucket", "reason": "unused"}
     preview = job("operate.preview", event, inputs=inputs)
-    needs = {"preview": {"outputs": preview.outputs}}
     digest = json.loads(preview.step("plan").outputs["digests"])["dev/bucket"]
 
-    stopped = job("operate.operate", event, inputs=inputs, needs=needs).step("teardown")
+    stopped = job("operate.operate", event, inputs=inputs).step("operate")
     assert (stopped.code, deployed_acl(world), digest in stopped.summary) == (2, "public", True), stopped.summary
-    run = job("operate.operate", event, inputs=inputs | {"id": digest}, needs=needs)
+    run = job("operate.operate", event, inputs=inputs | {"id": digest})
     assert (run.failed, deployed_acl(world)) == (False, None), run.text

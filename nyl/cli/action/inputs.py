@@ -4,7 +4,8 @@ Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a scr
 """
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
@@ -44,6 +45,8 @@ class Operation(StrEnum):
     PROMOTE = "promote"
     PREVIEW = "preview"
     WAIT = "wait"
+    OPERATE = "operate"
+    CHECK_OPERATION = "check-operation"
 
 
 class CommentMode(StrEnum):
@@ -100,14 +103,21 @@ class ActionInputs:
     """Whether `require-review` found that a reviewer approved the run."""
     subcommand: tuple[str, ...] = ()
     """The subcommand and arguments that `preview` chose."""
+    operation_name: str = ""
+    """The `operation` input, such as `hold`."""
+    unit: str = ""
+    id: str = ""
 
 
 class _Reader(Struct, frozen=True):
     environ: Mapping[str, str]
     problems: Problems
 
+    def verbatim(self, name: str) -> str:
+        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "")
+
     def text(self, name: str) -> str:
-        return self.environ.get(PREFIX + name.upper().replace("-", "_"), "").strip()
+        return self.verbatim(name).strip()
 
     def words(self, name: str) -> tuple[str, ...]:
         """Split an input at whitespace and commas."""
@@ -165,6 +175,9 @@ WRITING = (
     Operation.PREVIEW,
 )
 """Commands that may commit and therefore need an author."""
+OPERATING = (Operation.OPERATE, Operation.CHECK_OPERATION)
+"""Commands that take the form of the `nyl-operate` workflow."""
+_WITH_REASON = (Operation.RECONCILE, Operation.TEARDOWN, Operation.ATTEST, Operation.PROMOTE, Operation.OPERATE)
 
 
 def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
@@ -205,6 +218,9 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         require_environment=reader.text("require-environment"),
         require_stages_for=reader.text("require-stages-for"),
         plan_stages=reader.value("plan-stages", _stages, None, "the `stages` output of a validate step"),
+        operation_name=reader.text("operation-name"),
+        unit=reader.verbatim("unit"),  # the workflow's plan step does not trim it, and must plan the same unit
+        id=reader.text("id"),
     )
     _check(inputs, reader.problems)
     if inputs.operation is Operation.PREVIEW:
@@ -240,13 +256,20 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
 def planned_units(inputs: ActionInputs, *, texts: bool = False) -> dict[str, dict[str, Any]]:
     """Return the plan file's units by environment. Plans are empty without `texts`. Raises NYL-ACTION-INPUT."""
     file = Path(inputs.plan_file)
-    try:
+    with reading_plan_file(inputs):
         sections = json.loads(file.read_bytes() if texts else read_report_file(file)[0])["environments"]
         return {
             environment: {name: unit for name, unit in section["units"].items() if unit["action"] != Action.NONE}
             for environment, section in sections.items()
             if not inputs.environments or environment in inputs.environments
         }
+
+
+@contextmanager
+def reading_plan_file(inputs: ActionInputs) -> Iterator[None]:
+    """Raise NYL-ACTION-INPUT if the block finds the plan file missing or malformed."""
+    try:
+        yield
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not a plan report"
         message = f"Cannot read the input plan-file {inputs.plan_file!r}: {reason}."
@@ -312,7 +335,8 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
-        ("plan-file", inputs.plan_file, Operation.RECONCILE),
+        ("plan-file", inputs.plan_file, Operation.RECONCILE, Operation.OPERATE),
+        ("approve-plan", inputs.approve_plan and inputs.plan_file, Operation.RECONCILE),
         ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
         ("compare", inputs.compare, Operation.PLAN),
         ("plan-stages", inputs.plan_stages, Operation.PLAN),
@@ -329,7 +353,10 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("issue", inputs.issue, Operation.VERIFY),
         ("path", inputs.path, Operation.PROMOTE),
         ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE),
-        ("reason", inputs.reason, Operation.RECONCILE, Operation.TEARDOWN, Operation.ATTEST, Operation.PROMOTE),
+        ("reason", inputs.reason, *_WITH_REASON),
+        ("operation", inputs.operation_name, *OPERATING),
+        ("unit", inputs.unit, *OPERATING),
+        ("id", inputs.id, *OPERATING),
     ):
         if value and operation not in supported:
             problems.add(_misplaced(name, operation, " and ".join(supported)))
@@ -347,7 +374,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
             )
         )
     for subject, applies in (
-        (f"The command {operation.value}", operation in (Operation.TEARDOWN, Operation.ATTEST)),
+        (f"The command {operation.value}", operation in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
         ("The input require-review", inputs.require_review),
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),

@@ -38,7 +38,7 @@ _NO_VARIABLES: Mapping[str, str] = MappingProxyType({})
 _ACTION_COMMAND = "NYL_ACTION_COMMAND"
 """Set for the command that the Action runs, whose log and annotations are read on GitHub."""
 _OPERATION = "NYL_ACTION_OPERATION"
-"""Set by `nyl-operate` for a command that it runs without the Action, and that must annotate its own diagnostics."""
+"""Set for a command of `nyl-operate` that writes no report file, and must therefore annotate its own diagnostics."""
 _USER_FIXABLE = frozenset(
     {
         errno.EACCES,
