@@ -231,6 +231,7 @@ def statuses(report: dict[str, Any]) -> dict[str, str]:
     return skipped | {each["path"]: each["status"] for unit in details["units"] for each in unit["environments"]}
 
 
+@pytest.mark.linux  # macOS cannot store these file names
 def test_a_problem_in_one_directory_affects_only_that_directory(world: World) -> None:
     chain = "".join(f" l{index + 1} = local.l{index}\n" for index in range(500))
     cases = {

@@ -218,6 +218,7 @@ def test_closed_streams_do_not_cause_a_crash(tmp_path: Path, closed: str) -> Non
     assert "Traceback" not in ended.stderr
 
 
+@pytest.mark.linux
 def test_a_full_disk_behind_stdout_is_an_error(tmp_path: Path) -> None:
     ended = shell("nyl schema Environment > /dev/full", tmp_path)
     assert ended.returncode == 1

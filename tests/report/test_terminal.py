@@ -1,6 +1,6 @@
 import os
 import pty
-import select
+import selectors
 import subprocess
 import sys
 from pathlib import Path
@@ -37,16 +37,18 @@ def on_a_terminal(home: Path, awaited: str = "", **variables: str) -> str:
     child = subprocess.Popen([sys.executable, "-c", SCRIPT], stderr=theirs, stdin=subprocess.PIPE, env=environ)
     os.close(theirs)
     text = b""
-    poller = select.poll()  # a process of many tests has more open files than `select` takes
-    poller.register(ours, select.POLLIN)
+    # `poll` does not support terminals on macOS, and a process of many tests has more open files than `select` takes.
+    selector = selectors.DefaultSelector()
+    selector.register(ours, selectors.EVENT_READ)
     try:
-        while poller.poll(10_000):
-            text += os.read(ours, 4096)
+        while selector.select(10) and (chunk := os.read(ours, 4096)):
+            text += chunk
             if awaited.encode() in text:
                 child.stdin.close()
     except OSError:
-        pass  # the other side of a terminal closes with an error
+        pass  # on Linux, the other side of a terminal closes with an error
     finally:
+        selector.close()
         os.close(ours)
         child.stdin.close()
         child.wait(10)

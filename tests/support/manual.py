@@ -10,9 +10,11 @@
 import os
 import re
 import shlex
+import signal
 import subprocess
 import termios
 import textwrap
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -114,11 +116,15 @@ def _run_in_terminal(script: str, directory: Path, environ: Mapping[str, str]) -
     termios.tcsetwinsize(terminal, (24, 80))
     streams = {"stdin": subprocess.DEVNULL, "stdout": terminal, "stderr": terminal}
     output = b""
-    with subprocess.Popen(["timeout", "300", "sh", "-ec", script], cwd=directory, env=environ, **streams) as shell:
+    with subprocess.Popen(["sh", "-ec", script], cwd=directory, env=environ, process_group=0, **streams) as shell:
+        timeout = threading.Timer(300, os.killpg, (shell.pid, signal.SIGTERM))
+        timeout.daemon = True
+        timeout.start()
         os.close(terminal)
         with os.fdopen(reader, "rb", buffering=0) as screen, suppress(OSError):  # EIO, once the last writer has exited
             while chunk := screen.read(1 << 16):
                 output += chunk
+    timeout.cancel()
     return shell.returncode, _STYLE.sub("", output.decode().replace("\r\n", "\n"))
 
 

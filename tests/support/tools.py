@@ -30,7 +30,7 @@ def tofu() -> Path:
 
 
 def providers() -> Path:
-    """The mirror of `hashicorp/random` and `hashicorp/local`. Call this in every test that uses either provider."""
+    """The mirror of the `random`, `local` and `restapi` providers. Call this in every test that uses one."""
     if not TERRAFORM_CONFIGURATION.is_relative_to(TOOLS):
         missing(f"The provider mirror is not installed; {_PINNED}")
     return TOOLS / "providers"

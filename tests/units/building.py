@@ -1,8 +1,8 @@
 """Builds contexts and units, and executes Commands in them."""
 
+import subprocess
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -134,6 +134,5 @@ def eventually(condition: Callable[[], bool], seconds: float = 10) -> bool:
 
 def is_running(pid: int) -> bool:
     """Whether a process runs; one that only waits to be reaped does not."""
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in ("Z", "X")
-    return False
+    listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)
+    return listed.stdout.strip()[:1] not in ("", "Z", "X")

@@ -61,10 +61,10 @@ def test_a_log_that_cannot_be_written_is_warned_of_once(tmp_path: Path) -> None:
     logs = UnitLogs(tmp_path)
     with logs.sink("dev", "seed") as log:
         log("fits")
-        full = os.open("/dev/full", os.O_WRONLY)
+        unwritable = os.open(os.devnull, os.O_RDONLY)
         assert log._descriptor is not None
-        os.dup2(full, log._descriptor)
-        os.close(full)
+        os.dup2(unwritable, log._descriptor)
+        os.close(unwritable)
         log("one")
         log("two")
 

@@ -269,14 +269,16 @@ def group_is_alive(group: int) -> bool:
         return False
     except PermissionError:
         return True
-    states = [state for state, member_of in _processes() if member_of == group]
-    return any(state not in ("Z", "X") for state in states) if _PROC.is_dir() else True
+    try:
+        return any(member_of == group and state not in ("Z", "X") for state, member_of in _processes())
+    except OSError:  # Without /proc, a zombie counts until it is reaped.
+        return True
 
 
 def _processes() -> list[tuple[str, int]]:
-    """Return the state and group of every process, or an empty list without /proc."""
+    """Return the state and group of every process. Raises OSError without /proc."""
     processes = []
-    for process in _PROC.iterdir() if _PROC.is_dir() else ():
+    for process in _PROC.iterdir():
         if process.name.isdigit() and (fields := _stat(process.name)):
             processes.append((fields[_STATE].decode(), int(fields[_GROUP])))
     return processes

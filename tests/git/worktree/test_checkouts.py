@@ -175,9 +175,8 @@ def test_a_file_as_recent_as_the_checkout_is_restored(checkouts: Checkouts) -> N
     assert checkouts.processes == 1
 
 
+@pytest.mark.linux
 def test_changed_files_are_undone_without_a_scan(checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch) -> None:
-    if not module.can_watch(checkouts.scene.folder):
-        pytest.skip("the file system sends no events")
     assert checkouts.is_fresh()
     monkeypatch.setattr(module, "scan", lambda *_, **__: pytest.fail("the checkout was scanned"))
     for damage in (_rewrite, _write_through_a_link_elsewhere, _replace_link, _hard_link, _rewrite):
@@ -199,10 +198,11 @@ def test_a_directory_that_was_replaced_is_watched_again(scene: Scene) -> None:
     assert _picture(slot.reset(commit)) == fresh
 
 
+@pytest.mark.linux
 def test_a_change_is_undone_after_events_were_lost(checkouts: Checkouts) -> None:
     assert checkouts.is_fresh()
     limit = Path("/proc/sys/fs/inotify/max_queued_events")
-    for number in range(int(limit.read_text()) if limit.exists() else 0):
+    for number in range(int(limit.read_text())):
         os.utime(checkouts.tree / ("run.sh", "README.md")[number % 2])
     _rewrite(checkouts.tree)
     assert checkouts.is_fresh()

@@ -227,7 +227,7 @@ def test_a_case_only_rename_removes_before_it_writes(output: Output) -> None:
     with at_points(lambda name: seen.append(output.files()) if name == "after removals of the tree" else None):
         output.write(rendered({"apps/web/a.yaml": "1"}))
     assert [path for path in seen[0] if path.startswith("apps")] == []
-    assert not (output.folder / "apps/Web").exists()
+    assert [each.name for each in (output.folder / "apps").iterdir()] == ["web"]
     assert output.files() == {"apps/web/a.yaml": "1"}
 
 
@@ -272,6 +272,7 @@ def test_a_file_that_blocks_the_output_directory_is_reported(tmp_path: Path) -> 
         OutputTree(tmp_path / "out", "dev").write(rendered({WEB: "a"}), force=True)
 
 
+@pytest.mark.linux
 def test_names_that_are_not_text_are_unowned_files_like_others(output: Output) -> None:
     output.write(rendered({WEB: "a"}))
     odd = os.fsencode(output.folder) + b"/apps/\xff"

@@ -264,7 +264,8 @@ def _respond(response: dict[str, Any]) -> None:
 
 def main() -> None:
     """Serves until the test process goes away."""
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    with suppress(AttributeError):  # Only Linux has prctl. Elsewhere, `Forks.settle` does not wait for orphans.
+        ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     gc.disable()
     if probes := os.environ.get("NYL_TEST_PROBES"):
         from scripts.soaking.mutation.probes import Probes

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import tempfile
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -25,12 +26,10 @@ class Running:
         cls, forks: Forks, arguments: Sequence[str | Path], *, cwd: Path, environ: Mapping[str, str]
     ) -> "Running":
         """Starts nyl, whose output the test may read meanwhile."""
-        pipes = os.pipe(), os.pipe()
-        outputs = [Path(f"/proc/{os.getpid()}/fd/{theirs}") for _, theirs in pipes]
-        call = forks.start(arguments, cwd=cwd, environ=environ, outputs=(outputs[0], outputs[1]))
-        for _, theirs in pipes:
-            os.close(theirs)
-        stdout, stderr = (os.fdopen(ours, encoding="utf-8", errors="replace") for ours, _ in pipes)
+        with tempfile.TemporaryDirectory(dir=forks.folder) as directory:
+            outputs = Path(directory, "stdout"), Path(directory, "stderr")
+            stdout, stderr = map(_open_named_pipe, outputs)
+            call = forks.start(arguments, cwd=cwd, environ=environ, outputs=outputs)
         return cls(forks, call, stdout, stderr)
 
     @property
@@ -75,3 +74,10 @@ class Running:
     def terminate(self) -> None:
         """Asks it to end."""
         self.send_signal(signal.SIGTERM)
+
+
+def _open_named_pipe(path: Path) -> TextIO:
+    os.mkfifo(path)
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)  # a blocking open would wait for the writer
+    os.set_blocking(descriptor, True)
+    return os.fdopen(descriptor, encoding="utf-8", errors="replace")

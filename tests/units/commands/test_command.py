@@ -53,10 +53,10 @@ def test_unit_and_environment_are_named_to_the_program(bench: Bench) -> None:
 
 
 def test_tmpdir_is_a_private_directory_apart_from_inputs_and_outputs(bench: Bench) -> None:
-    outcome = bench.sh("""rm -rf "$TMPDIR"/*; stat -c %a "$TMPDIR"; test -s "$NYL_INPUTS" """)
+    outcome = bench.sh("""rm -rf "$TMPDIR"/*; ls -ld "$TMPDIR" | cut -c 1-10; test -s "$NYL_INPUTS" """)
 
     assert isinstance(outcome, Succeeded)
-    assert bench.lines == ["700"]
+    assert bench.lines == ["drwx------"]
 
 
 def test_arguments_are_not_read_by_a_shell(bench: Bench) -> None:

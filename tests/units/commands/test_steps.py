@@ -98,10 +98,11 @@ def test_a_teardown_that_is_not_a_step_is_rejected(teardown: object, reason: str
 
 @pytest.mark.parametrize("ask", [tear_down, verify, inspect])
 def test_a_step_gets_the_outputs_of_the_receipt_and_what_the_command_gets(bench: Bench, ask: Any) -> None:
-    ask(bench, 'cat "$NYL_RECEIPT" "$NYL_INPUTS"; echo "$NYL_ENVIRONMENT/$NYL_UNIT"; stat -c %a "$NYL_RECEIPT"; pwd')
+    mode = 'ls -l "$NYL_RECEIPT" | cut -c 1-10'
+    ask(bench, f'cat "$NYL_RECEIPT" "$NYL_INPUTS"; echo "$NYL_ENVIRONMENT/$NYL_UNIT"; {mode}; pwd')
 
     assert json.loads(bench.lines[0]) == RECEIPT.outputs
-    assert bench.lines[1:] == ["{}", "dev/seed", "600", str(bench.checkout)]
+    assert bench.lines[1:] == ["{}", "dev/seed", "-rw-------", str(bench.checkout)]
 
 
 def test_the_receipt_is_an_empty_object_where_there_is_none(bench: Bench) -> None:

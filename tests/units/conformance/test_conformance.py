@@ -83,7 +83,7 @@ def test_every_driver_keeps_its_promises(drivers: Mapping[str, Driver], kind: st
 
 
 @pytest.mark.parametrize(
-    ("kind", "spec"), [("Command", {"command": ["/bin/true"]}), ("Probe", {"values": {"a": 1}, "artifact": True})]
+    ("kind", "spec"), [("Command", {"command": ["/usr/bin/true"]}), ("Probe", {"values": {"a": 1}, "artifact": True})]
 )
 def test_every_driver_executes(drivers: Mapping[str, Driver], tmp_path: Path, kind: str, spec: dict[str, Any]) -> None:
     assert execution_problems(drivers[kind], unit(spec), tmp_path) == ()
@@ -124,8 +124,8 @@ def test_every_driver_looks_after_what_it_executed(
         ({"teardown": ["/bin/sh", "-c", "exit 1"]}, "failed to tear down"),
         ({"teardown": ["/bin/sh", "-c", "kill -9 $$"]}, "returns Uncertain from teardown"),
         ({"teardown": {"command": ["/bin/rm", "made"], "idempotent": True}}, "converge, but a second teardown returns"),
-        ({"command": ["/bin/false"]}, "failed: /bin/false"),
-        ({"plan": ["/bin/false"]}, "its plan failed: /bin/false"),
+        ({"command": ["/usr/bin/false"]}, "failed: /usr/bin/false"),
+        ({"plan": ["/usr/bin/false"]}, "its plan failed: /usr/bin/false"),
         ({"plan": ["/bin/sh", "-c", "mktemp -u"]}, "its plan differs between calls"),
         ({"plan": ["/bin/sh", "-c", "touch planned"]}, "its plan modifies the checkout"),
     ],
@@ -309,10 +309,10 @@ class Hopeless(CommandDriver):
 
 
 def test_a_driver_that_does_not_recover_as_declared_is_detected(tmp_path: Path) -> None:
-    (problem,) = interruption_problems(Hopeless(), unit({"command": ["/bin/true"]}), tmp_path)
+    (problem,) = interruption_problems(Hopeless(), unit({"command": ["/usr/bin/true"]}), tmp_path)
 
     assert problem.startswith("does not recover with policy converge, and returns Failed(")
-    assert problem.endswith("when tool 1 of execute (/bin/true) is killed")
+    assert problem.endswith("when tool 1 of execute (/usr/bin/true) is killed")
 
 
 SECRET = {"PASSWORD": "correct-horse-battery"}
@@ -329,23 +329,23 @@ class Blabber(CommandDriver):
 
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
         secret = context.variables["PASSWORD"]
-        context.run(["/bin/true", f"--password={secret}"])
+        context.run(["/usr/bin/true", f"--password={secret}"])
         (context.cache / "login").write_text(secret)
         context.run(["/bin/echo", "token-of-the-tool"])
         print("by the way")
-        subprocess.run(["/bin/true"], check=True)
+        subprocess.run(["/usr/bin/true"], check=True)
         return Succeeded({"token": "token-of-the-tool", "url": f"https://u:{secret}@host"})
 
 
 @pytest.mark.parametrize(
     "problem",
     [
-        "passes a secret to /bin/true as an argument (during execute)",
+        "passes a secret to /usr/bin/true as an argument (during execute)",
         "leaves a secret in context.cache: login",
         "prints a secret before it is masked (during execute)",
         "returns a secret in outputs (during execute)",
         "prints directly to stdout or stderr, which bypasses masking (during execute)",
-        "starts /bin/true without context.run (during execute)",
+        "starts /usr/bin/true without context.run (during execute)",
     ],
 )
 def test_a_leak_is_reported(tmp_path: Path, problem: str) -> None:
