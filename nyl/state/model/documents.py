@@ -276,6 +276,10 @@ class Receipt(Document, frozen=True):
     """The secrets in the documents of `artifacts`."""
     secret_variables: tuple[str, ...] = ()
     """The names of the variables from GitHub secrets that the execution received with a value."""
+    secret_versions: Mapping[str, str] = {}
+    """The versions of the SOPS secrets that the execution received, by key. They are random; see `SopsFile`."""
+    reported_rotations: Mapping[str, str] = {}
+    """The versions of the SOPS secrets that other units had yet to receive when the run started."""
 
 
 class Work(StrEnum):
