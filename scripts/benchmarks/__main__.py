@@ -254,7 +254,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--only", action="append", choices=BENCHMARKS, metavar="GROUP", help="run a group; repeatable")
     parser.add_argument("--rounds", type=int, default=3, help="the number of rounds per median (default: 3)")
     parser.add_argument("--units", type=int, default=1000, help="the size of the large projects (default: 1000)")
-    parser.add_argument("--release", default=Bench.release, metavar="COMMIT", help="the baseline of `memory`")
+    parser.add_argument("--release", default=Bench.release, metavar="VERSION", help="the baseline of `memory`")
     parser.add_argument("--peers", action="store_true", help="add doit, dvc, snakemake and terraform to `runs`")
     parser.add_argument(
         "--yardsticks", type=Path, default=Path(__file__).with_name("baselines"), help="the baseline scripts' directory"

@@ -5,6 +5,8 @@ import sys
 import venv
 from pathlib import Path
 
+from scripts.versions import revision_of
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -16,11 +18,11 @@ def install_nyl(folder: Path, source: Path = ROOT) -> Path:
     return python.parent / "nyl"
 
 
-def install_commit(folder: Path, commit: str) -> Path:
-    """Install a commit of this repository into `folder/venv`, and return the executable."""
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE)
+def install_release(folder: Path, release: str) -> Path:
+    """Install a version or commit of this repository into `folder/venv`, and return the executable."""
+    archive = subprocess.run(["git", "archive", revision_of(release)], cwd=ROOT, stdout=subprocess.PIPE)
     if archive.returncode:
-        sys.exit(f"cannot read commit {commit}; run `git fetch --unshallow`, or select another with --release")
+        sys.exit(f"cannot read release {release}; run `git fetch --unshallow`, or select another with --release")
     source = folder / "source"
     source.mkdir(parents=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)

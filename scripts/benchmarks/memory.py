@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from scripts.benchmarks.installs import install_commit
+from scripts.benchmarks.installs import install_release
 from scripts.benchmarks.measure import Sample
 from scripts.benchmarks.roots import LARGE_ROOT, lay_roots
 from scripts.benchmarks.rows import Bench, Row
@@ -15,7 +15,7 @@ _GOAL = 1.03
 
 def memory(bench: Bench) -> Iterator[Row]:
     """Peak memory against that of --release. Each job runs once."""
-    released = dict(_jobs(bench, install_commit(bench.folder / "release", bench.release)))
+    released = dict(_jobs(bench, install_release(bench.folder / "release", bench.release)))
     for job, sample in _jobs(bench, bench.nyl):
         yield bench.count(job, sample.mebibytes, unit=" MiB")
         yield bench.memory_ratio(job, sample, bench.release, released[job], _GOAL).off_page()

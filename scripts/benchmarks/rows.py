@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from scripts.benchmarks.measure import Sample
+from scripts.versions import RELEASES
 
 
 @dataclass(frozen=True)
@@ -46,8 +47,8 @@ class Bench:
     rounds: int
     with_peers: bool = False
     """Whether other tools are measured too."""
-    release: str = "34871043"
-    """The commit whose memory use is the limit."""
+    release: str = RELEASES[-1]
+    """The version or commit whose memory use is the limit."""
 
     def ratio(self, job: str, sample: Sample, against: str, other: Sample, goal: float = math.inf) -> Row:
         """Return a row with the ratio of two elapsed times."""

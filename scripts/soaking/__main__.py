@@ -125,7 +125,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--sequences", type=_positive, metavar="N", help="sequences of converge or policies (default: no limit)")
     add("--only", action="append", metavar="PATTERN", help="only the histories that match, such as 'tofu/*/revert'")
     add("--sample", type=_positive, metavar="N", help="only N of the histories, chosen by the seed")
-    add("--against", metavar="COMMIT", help="compare the histories without faults with this release")
+    add("--against", metavar="VERSION", help="compare the histories without faults with this release or commit")
     add("--trace", action="store_true", help="print the commits and commands of each history")
     add("--workers", type=_positive, metavar="N", help="parallel jobs (default: 1, or one per core with --against)")
     add("--keep", metavar="DIR", help="where the worlds are built; default: in memory where possible")

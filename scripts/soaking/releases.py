@@ -1,10 +1,12 @@
-"""Export an earlier commit of nyl, and install it with the dependencies that it pinned."""
+"""Export a release or another commit of nyl, and install it with the dependencies that it pinned."""
 
 import shutil
 import subprocess
 import sys
 import venv
 from pathlib import Path
+
+from scripts.versions import RELEASES, revision_of
 
 _ROOT = Path(__file__).resolve().parents[2]
 
@@ -28,16 +30,17 @@ def installed(revision: str) -> Path:
 
 
 def resolve(revision: str, repository: Path = _ROOT) -> str:
-    """The ID of a commit that contains nyl."""
-    found = _git(repository, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{revision}^{{commit}}")
+    """The ID of the commit that a version or a Git revision names. It must contain nyl."""
+    name = revision_of(revision)
+    found = _git(repository, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}")
     if found.returncode != 0:
         raise ReleaseError(
             f"{revision!r} is not a commit in this repository. "
-            "Check its spelling, or run `git fetch --unshallow` if this is a shallow clone."
+            f"The releases are {', '.join(RELEASES)}. In a shallow clone, run `git fetch --unshallow` first."
         )
     commit = found.stdout.decode().strip()
     if _git(repository, "cat-file", "-e", f"{commit}:nyl/cli/main.py").returncode != 0:
-        raise ReleaseError(f"commit {revision} does not contain nyl's command line. Pass the commit of a release.")
+        raise ReleaseError(f"commit {revision} does not contain nyl's command line. Pass the version of a release.")
     return commit
 
 

@@ -1,4 +1,4 @@
-"""Upgrade Applications that Argo CD deploys. tests/compatibility/record_rollout.py recorded the tree of 4866eef8."""
+"""Upgrade Applications that Argo CD deploys. tests/compatibility/record_rollout.py recorded the tree of 0.2.0."""
 
 import re
 
@@ -20,7 +20,7 @@ SHOW_CATALOG = f"git -C ../origin.git show deploy:old/_nyl/catalog/application.a
 @pytest.fixture
 def world(tmp_path, argocd):
     """The recorded project, deployed with that release's command."""
-    world = restore(tmp_path, "4866eef8/rollout")
+    world = restore(tmp_path, "0.2.0/rollout")
     argocd.api.write_kubeconfig(tmp_path / "home/.kube/config")
     with serve(tmp_path, world.environ, port=GIT_PORT) as server:
         run_script(f"{SHOW_CATALOG} | kubectl apply --server-side -f -", world.root, world.environ)
@@ -63,7 +63,7 @@ def test_an_upgrade_delivers_a_missed_removal_although_argo_cd_has_cached_its_di
     old = yaml.safe_load(world.git("show", f"deploy:{path}", cwd=world.origin))
     old["metadata"]["annotations"] = {"argocd.argoproj.io/compare-options": "ServerSideDiff=true"}
     del old["spec"]["ignoreDifferences"]
-    world.shell(BOOTSTRAP, yaml.safe_dump(old))  # As 34871043 generated it.
+    world.shell(BOOTSTRAP, yaml.safe_dump(old))  # As 0.3.0 generated it.
     argocd.wait_until_synced(web)
     before = argocd.uids(web)
 

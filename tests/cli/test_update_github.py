@@ -65,7 +65,7 @@ def pins_of(files: Iterable[Path], action: str) -> set[str]:
     return {pin for file in files for pin in re.findall(rf"{action}@(.*)", file.read_text())}
 
 
-@pytest.mark.parametrize("release", [None, "4866eef8"])
+@pytest.mark.parametrize("release", [None, "0.2.0"])
 def test_dependabots_pins_are_kept_and_reach_new_workflows(world: World, release: str | None) -> None:
     world.environment().unit("a").nyl("init", "--github")
     workflows, pin = world.root / ".github/workflows", f"{'7' * 40} # v7.0.1"
@@ -145,7 +145,9 @@ def test_a_misspelt_name_in_the_stages_is_reported(world: World) -> None:
     assert (error["message"].startswith("`prodution`"), error["fix"].endswith("mean production?")) == (True, True)
 
 
-@pytest.mark.parametrize("release", ["4db1baa", "fc6d777"])  # later releases keep their settings in nyl.toml
+@pytest.mark.parametrize(
+    "release", ["0.1.0+4db1baa", "0.1.0+fc6d777"]
+)  # later releases keep their settings in nyl.toml
 def test_an_earlier_releases_secrets_are_carried_over_and_other_edits_are_listed(world: World, release: str) -> None:
     workflows = shutil.copytree(FIXTURE / release / "workflows", world.environment().root / ".github/workflows")
     plan = workflows / "nyl-plan.yml"

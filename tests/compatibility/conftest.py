@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.snapshot import FIXTURE, RELEASES, restore, use_fixed_url
+from scripts.versions import RELEASES
+from tests.compatibility.snapshot import FIXTURE, restore, use_fixed_url
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.tools import tofu
 from tests.support.worlds.world import World

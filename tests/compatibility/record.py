@@ -1,9 +1,9 @@
-"""Record the compatibility fixture of a released commit, with a virtual environment that contains that release.
+"""Record the compatibility fixture of a release, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record 34871043 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 0.4.0 RELEASE_VENV
 
-For a new release, first add its commit to `RELEASES` in snapshot.py, and a scenario for each new kind of stored data.
+For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data.
 Record again only to cover more cases, and never with unreleased code: users have the data that the release wrote.
 """
 
@@ -18,7 +18,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.compatibility import record_unfinished
+from tests.compatibility import record_ownership, record_unfinished
 from tests.compatibility.declarations import PASS_SMOKE, declare_environment, declare_unit
 from tests.compatibility.fields import document_fields, schema_fields
 from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save, since, use_fixed_url
@@ -32,7 +32,7 @@ from tests.support.servers.image_registry import buildah_environment, image_regi
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.worlds.declarations import from_artifact, from_unit, resource
 from tests.support.worlds.policies import policy
-from tests.support.worlds.previews import service, template
+from tests.support.worlds.previews import NAME, PREVIEWED, service, template
 from tests.support.worlds.world import World
 
 MODULE = """\
@@ -94,7 +94,8 @@ REPORTS = (
     "state check -e staging",
 )
 """Commands that write no state and need no deployment tool."""
-REPORTS_SINCE_34871043 = ("status -e attempted", "status -e twinned", "status -e outdated", "status -e pr-7")
+REPORTS_SINCE_0_3 = ("status -e attempted", "status -e twinned", "status -e outdated", "status -e pr-7")
+REPORTS_SINCE_0_4 = ("status -e patched", "get unit orders -e claiming", "status -e trial")
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {value: '%s'}\n"
 FIXED_HOST_NAME = "import os\nname = os.uname()\nos.uname = lambda: os.uname_result((name[0], 'runner', *name[2:]))\n"
 
@@ -118,23 +119,26 @@ def main(release: str, venv: Path) -> None:
         record_killed_run(world)
         keys = {unit: each["executionKey"] for unit, each in world.plan().environment()["units"].items()}
         (fixture / "execution-keys.json").write_text(json.dumps(keys, indent=2) + "\n")
-        if release in since("fc6d777"):
+        if release in since("0.1.0+fc6d777"):
             subprocess.run([python, "-I", scripts / "record_surface.py", fixture / "surface.json"], check=True)
             record_promotion(world)
             record_teardowns(world)
             record_plan(world, states, fixture)
-        if release in since("4866eef8"):
+        if release in since("0.2.0"):
             record_reapply(world, release)
             record_uncertain_unit(world)
             record_rejections(world)
             record_policies(world)
             record_saved_run(world, fixture)
-        if release in since("34871043"):
+        if release in since("0.3.0"):
             record_unfinished.record(world)
             record_result_comment(world, fixture)
             record_previews(world, fixture)
             record_terragrunt(world, states, fixture)
-        if release in since("4866eef8"):
+        if release in since("0.4.0"):
+            record_ownership.record(world)
+            record_failed_push(world)
+        if release in since("0.2.0"):
             # The plan comment applies only to the last commit.
             record_destructions(world, states, fixture)
             record_interface(world, release)
@@ -314,8 +318,8 @@ def record_reapply(world: World, release: str) -> None:
     world.forget().reconcile("-e", "reapplied", "--unit", "schema", "--reapply", "--reason", "Restored a backup")
     world.remove("units/removed.yaml").commit("Remove a deployed unit")
     world.reconcile("-e", "reapplied", exits=2)
-    # Since 34871043, a reapply also reruns the consumers. `follower` has yet to run.
-    assert world.ran() == (["schema", "consumer"] if release in since("34871043") else ["schema"])
+    # Since 0.3.0, a reapply also reruns the consumers. `follower` has yet to run.
+    assert world.ran() == (["schema", "consumer"] if release in since("0.3.0") else ["schema"])
 
 
 def record_uncertain_unit(world: World) -> None:
@@ -445,6 +449,23 @@ def record_previews(world: World, fixture: Path) -> None:
     world.git("switch", "-q", "main")
 
 
+def record_failed_push(world: World) -> None:
+    """Deploy the preview `trial`, and then fail a push whose `storefront` creates and tears down another resource.
+
+    The unit `search` has a claim, and is the same in both pushes.
+    """
+    world.git("switch", "-q", "--detach")
+    service(world, "storefront")
+    service(world, "search", claims=[f"search/{NAME}"]).commit("Add a storefront with a search", push=False)
+    world.nyl("preview", "up", "trial")
+    queue = '"$HOME/../$1.queue"'
+    teardown = ["sh", "-ec", f"rm -f {queue}", "sh", NAME]
+    world.unit("storefront", labels=PREVIEWED, script=f"touch {queue}; exit 1", arguments=[NAME], teardown=teardown)
+    world.commit("Switch to a queue", push=False)
+    world.nyl("preview", "up", "trial", exits=3)
+    world.git("switch", "-q", "main")
+
+
 def record_terragrunt(world: World, states: StateServer, fixture: Path) -> None:
     """Deploy a Terragrunt unit in `wrapped`, and save its state."""
     declare_environment(world, "wrapped")
@@ -478,9 +499,11 @@ def record_interface(world: World, release: str) -> None:
     fixture = FIXTURE / release
     kinds = SCHEMAS.split()
     commands = list(REPORTS)
-    if release in since("34871043"):
+    if release in since("0.3.0"):
         kinds.append("EnvironmentTemplate")
-        commands += REPORTS_SINCE_34871043
+        commands += REPORTS_SINCE_0_3
+    if release in since("0.4.0"):
+        commands += REPORTS_SINCE_0_4
     schemas = {kind: sorted(schema_fields(world.nyl("schema", kind).json)) for kind in kinds}
     (fixture / "schemas.json").write_text(json.dumps(schemas, indent=1) + "\n")
     reports = {}

@@ -49,7 +49,7 @@ def main(directory: Path) -> None:
     for name, each in vars(codec).items():
         if not isinstance(each, codec.Codec):
             continue
-        # 4db1baa has a decoding function for each kind, and later releases have a type.
+        # 0.1.0+4db1baa has a decoding function for each kind, and later releases have a type.
         document = sample(getattr(each, "document_type", None) or get_type_hints(each.from_fields)["return"])
         (directory / f"{name.lower()}.yaml").write_bytes(codec.encode(each, document))
         if each in (codec.LEASE, codec.RUN):

@@ -1,6 +1,6 @@
 """Record a project whose tree a release published for Argo CD. The upgrade tests publish it again.
 
-.venv/bin/python -m tests.compatibility.record_rollout 34871043 RELEASE_VENV
+.venv/bin/python -m tests.compatibility.record_rollout 0.4.0 RELEASE_VENV
 """
 
 import os

@@ -1,6 +1,6 @@
 """Record the signatures that a release offered, from its source in Git.
 
-    .venv/bin/python tests/compatibility/record_signatures.py fc6d777
+    .venv/bin/python -m tests.compatibility.record_signatures 0.4.0
 
 Each line is a module with its functions, classes and methods, such as `nyl.a f(x,y?,*,z) C(x) C.m(self)`.
 A `?` marks a parameter with a default.
@@ -15,6 +15,8 @@ import tempfile
 from collections.abc import Iterator
 from enum import Enum
 from pathlib import Path
+
+from scripts.versions import COMMITS
 
 
 def signature(function) -> inspect.Signature:
@@ -86,7 +88,7 @@ def lines(package: Path) -> Iterator[str]:
 
 def main(release: str) -> None:
     here = Path(__file__).parent
-    archive = subprocess.check_output(["git", "archive", release, "nyl"], cwd=here.parents[1])
+    archive = subprocess.check_output(["git", "archive", COMMITS[release], "nyl"], cwd=here.parents[1])
     with tempfile.TemporaryDirectory() as source:
         subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
         sys.path.insert(0, source)

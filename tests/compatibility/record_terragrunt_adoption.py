@@ -1,6 +1,6 @@
 """Record a Terragrunt repository that a release adopted, and whose dependencies were edited afterwards.
 
-.venv/bin/python -m tests.compatibility.record_terragrunt_adoption 34871043 RELEASE_VENV
+.venv/bin/python -m tests.compatibility.record_terragrunt_adoption 0.4.0 RELEASE_VENV
 """
 
 import os
@@ -29,7 +29,9 @@ ADOPTED = {
     "prod/base": stack("base"),
     "prod/stale": stack("stale"),
 }
-"""Discovery leaves out the dependency of `net`, which would close a cycle."""
+"""In 0.3.0, discovery leaves out the dependency of `net`, which would close a cycle."""
+WITHOUT_CYCLE = ADOPTED | {"dev/net": stack("net", blocks=dependency("../looped", "enabled = false"))}
+"""Later releases report that cycle, because they do not evaluate `run_cmd`."""
 EDITED = {
     "dev/late": stack("late", "../net", "../../staging/dns"),
     "dev/repointed": stack("repointed", "../other"),
@@ -38,9 +40,9 @@ EDITED = {
 
 
 def without_entries(unit: str) -> str:
-    """Remove `dependsOn` from a generated unit."""
-    text, count = re.subn(r"  dependsOn:.*\n(  [- ] .*\n)*", "", unit)
-    assert count == 1
+    """Remove `dependsOn` from a unit. Only 0.3.0 generated that field."""
+    text = re.sub(r"  dependsOn:.*\n(  [- ] .*\n)*", "", unit)
+    assert "dependsOn:" not in text
     return text
 
 
@@ -54,7 +56,7 @@ def main(release: str, venv: Path) -> None:
         world.git("config", "user.email", "ci@example.com")
         address = states.backend("${path_relative_to_include()}")["address"]
         world.write("root.hcl", root("http", f'address = "{address}"')).write("module/main.tf", MODULE)
-        configure(world, ADOPTED).nyl("discover", "--write")
+        configure(world, ADOPTED if release == "0.3.0" else WITHOUT_CYCLE).nyl("discover", "--write")
         world.initialise("staging", "dev", "prod").reconcile(*ALL, timeout=600)
 
         ordered = world.project / "units/ordered.yaml"

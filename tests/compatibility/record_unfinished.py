@@ -72,7 +72,7 @@ def record_hotfix(world: World) -> None:
 def record_outdated_passes(world: World) -> None:
     """Change `store` but not its output, which makes two passes in `outdated` pending. Leave a fail in `failing`.
 
-    Only `retested` has a `rerun: true` dependency.
+    Only `retested` has a `rerun: true` dependency. Since 0.4.0, the same reconcile runs it again.
     """
     labels = declare_environment(world, "outdated")
     test: dict[str, Any] = {"labels": labels, "script": PASS_SMOKE, "attestations": SMOKE, "idempotent": True}

@@ -8,11 +8,11 @@ import subprocess
 from pathlib import Path
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
+from scripts.versions import RELEASES
 from tests.support.worlds.world import World
 
 FIXTURE = Path(__file__).with_name("fixture")
-RELEASES = ("4db1baa", "fc6d777", "4866eef8", "34871043")
-"""The released commits, oldest first. Each has a directory in `FIXTURE`."""
+"""Contains a directory for each release, named after its version."""
 
 _UNESCAPED = string.punctuation.replace("%", "") + " \t\n"
 

@@ -12,10 +12,10 @@ from tests.support.worlds.world import World
 pytestmark = pytest.mark.tools
 
 
-@pytest.mark.parametrize("release", since("fc6d777"))
+@pytest.mark.parametrize("release", since("0.1.0+fc6d777"))
 def test_a_plan_file_applies_its_changes(world: World, states: StateServer, release: str) -> None:
-    """The plans of fc6d777 cover no update that follows from a changed output."""
-    follows = release != "fc6d777"
+    """The plans of 0.1.0+fc6d777 cover no update that follows from a changed output."""
+    follows = release != "0.1.0+fc6d777"
     assumed = states.states["/reviewed/assumed"]
 
     ended = world.reconcile("-e", "reviewed", "--plan", FIXTURE / release / "plan.json", exits=0 if follows else 2)
@@ -30,8 +30,8 @@ def test_a_plan_file_applies_its_changes(world: World, states: StateServer, rele
 @pytest.mark.parametrize(
     ("release", "change"),
     [
-        *(pytest.param(each, {"lineage": "other"}, id=f"{each}-lineage") for each in since("fc6d777")),
-        *(pytest.param(each, {"serial": 0}, id=f"{each}-serial") for each in since("4866eef8")),
+        *(pytest.param(each, {"lineage": "other"}, id=f"{each}-lineage") for each in since("0.1.0+fc6d777")),
+        *(pytest.param(each, {"serial": 0}, id=f"{each}-serial") for each in since("0.2.0")),
     ],
 )
 def test_a_claim_rejects_another_or_older_state(world: World, states: StateServer, change: dict[str, object]) -> None:
@@ -42,7 +42,7 @@ def test_a_claim_rejects_another_or_older_state(world: World, states: StateServe
     assert states.states["/reviewed/producer"] == other
 
 
-@pytest.mark.parametrize("release", since("4866eef8"))
+@pytest.mark.parametrize("release", since("0.2.0"))
 def test_a_denied_unit_runs_once_its_policy_is_removed(world: World, states: StateServer) -> None:
     assert "NYL-POLICY-DENIED" in world.reconcile("-e", "checked", exits=3).codes
 
@@ -52,7 +52,7 @@ def test_a_denied_unit_runs_once_its_policy_is_removed(world: World, states: Sta
     assert verdicts == {"allowed": "current", "denied": "executed", "waived": "current"}
 
 
-@pytest.mark.parametrize("release", since("34871043"))
+@pytest.mark.parametrize("release", since("0.3.0"))
 def test_a_terragrunt_unit_follows_an_included_file_and_keeps_its_state(world: World, states: StateServer) -> None:
     tool("terragrunt")
     recorded = json.loads(states.states["/reviewed/wrapped"])

@@ -9,7 +9,7 @@ from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.world import World
 
-since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
+since_0_2 = pytest.mark.parametrize("release", since("0.2.0"))
 
 
 @pytest.fixture(params=["removing", pytest.param("replacing", marks=pytest.mark.tools)])
@@ -21,7 +21,7 @@ def environment(request: pytest.FixtureRequest, world: World) -> str:
     return request.param
 
 
-@since_4866eef8
+@since_0_2
 @pytest.mark.parametrize(
     ("environment", "report"),
     [
@@ -39,7 +39,7 @@ def test_a_shown_file_allows_its_destruction(world: World, release: str, environ
     world.nyl("status", "-e", environment)
 
 
-@since_4866eef8
+@since_0_2
 def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
     merged, plan = world.git("rev-parse", "HEAD"), FIXTURE / release / f"shown/{environment}-plan.json"
     inputs = {"environment": environment, "plan_file": str(plan), "require_review": "true", "allow_teardown": "true"}
@@ -56,7 +56,7 @@ def test_a_plan_comment_allows_its_destruction(world: World, release: str, envir
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", since("34871043"))
+@pytest.mark.parametrize("release", since("0.3.0"))
 def test_a_result_comment_keeps_the_output_of_a_unit_that_is_still_failed(world: World, release: str) -> None:
     merged = world.git("rev-parse", "HEAD")
 

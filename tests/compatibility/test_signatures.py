@@ -10,8 +10,9 @@ from functools import reduce
 import pytest
 
 from nyl import _moved
+from scripts.versions import RELEASES
 from tests.compatibility.record_signatures import signature
-from tests.compatibility.snapshot import FIXTURE, RELEASES
+from tests.compatibility.snapshot import FIXTURE
 
 pytestmark = pytest.mark.filterwarnings("ignore:nyl.* has moved to:DeprecationWarning")
 

@@ -18,10 +18,10 @@ from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.worlds.world import World
 
 ROOT = Path(__file__).parents[2]
-since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
+since_0_2 = pytest.mark.parametrize("release", since("0.2.0"))
 
 
-@pytest.fixture(params=since("fc6d777"))
+@pytest.fixture(params=since("0.1.0+fc6d777"))
 def surface(request: pytest.FixtureRequest) -> dict[str, Any]:
     return json.loads((FIXTURE / request.param / "surface.json").read_bytes())
 
@@ -53,20 +53,20 @@ def test_public_functions_and_classes_still_import(surface: dict[str, Any]) -> N
     assert [f"{path}.{name}" for path, name in names if not hasattr(importlib.import_module(path), name)] == []
 
 
-@since_4866eef8
+@since_0_2
 def test_resource_and_report_schemas_keep_their_fields(world: World, release: str) -> None:
     for kind, fields in json.loads((FIXTURE / release / "schemas.json").read_bytes()).items():
         assert set(fields) <= schema_fields(world.nyl("schema", kind).json), kind
 
 
-@since_4866eef8
+@since_0_2
 def test_reports_keep_their_exit_codes_and_keys(world: World, release: str) -> None:
     for command, recorded in json.loads((FIXTURE / release / "reports.json").read_bytes()).items():
         report = world.report(*command.split(), exits=recorded["exitCode"])
         assert set(recorded["keys"]) <= set(document_fields(report.json)), command
 
 
-@since_4866eef8
+@since_0_2
 @pytest.mark.parametrize("python", [sys.executable, "/uninstalled"], ids=["upgraded-in-place", "found-on-path"])
 def test_an_installed_hook_checks_a_push(tmp_path: Path, release: str, python: str) -> None:
     hook = (FIXTURE / release / "pre-push").read_text()

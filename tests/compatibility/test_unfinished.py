@@ -5,7 +5,12 @@ import pytest
 from tests.compatibility.snapshot import since
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", since("34871043"))]
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(params=since("0.3.0"))
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 def deploy(world: World, environment: str, *options: str, exits: int = 0) -> dict[str, str]:
@@ -66,8 +71,17 @@ def test_a_hotfixs_tombstone_is_adopted_with_its_receipt_and_policy(world: World
     assert world.ran() == ["api", "delete-cache"]
 
 
+@pytest.mark.parametrize("release", since("0.4.0"))
+def test_a_spared_unit_is_torn_down_once_a_commit_removes_it(world: World) -> None:
+    world.remove("units/cache.yaml").commit()
+
+    assert deploy(world, "patched")["cache"] == "removed"
+    assert sorted(world.ran()) == ["api", "delete-cache"]
+
+
+@pytest.mark.parametrize("release", ["0.3.0"])
 def test_a_hotfixs_tombstone_is_torn_down_only_on_request(world: World) -> None:
-    """34871043 recorded such a tombstone like that of a unit with `deletionPolicy: Retain`."""
+    """0.3.0 recorded such a tombstone like that of a unit with `deletionPolicy: Retain`."""
     world.remove("units/cache.yaml").commit()
     assert deploy(world, "patched")["cache"] == "retained"
     assert world.ran() == ["api"]
@@ -76,12 +90,14 @@ def test_a_hotfixs_tombstone_is_torn_down_only_on_request(world: World) -> None:
     assert world.ran() == ["api", "delete-cache"]
 
 
-def test_an_outdated_pass_is_tested_once_if_it_has_a_rerun_dependency(world: World) -> None:
+def test_an_outdated_pass_is_tested_once_if_it_has_a_rerun_dependency(world: World, release: str) -> None:
+    """Since 0.4.0, the reconcile that outdates the pass repeats the test."""
+    owed = [] if release in since("0.4.0") else ["retested"]
     world.commit("Upgrade nyl")
 
     for _ in range(2):  # the second run reads the state that the first one wrote
         deploy(world, "outdated")
-        assert world.ran() == ["retested"]
+        assert world.ran() == owed
     for unit, result in {"retested": "pass", "untested": "pending"}.items():
         assert world.report("get", "unit", unit, "-e", "outdated").json["attestations"]["smoke"]["result"] == result
 

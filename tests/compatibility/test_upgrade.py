@@ -15,9 +15,9 @@ from tests.support.kubernetes.tools import helm
 from tests.support.worlds.world import World
 
 UNITS = ("image", "network", "database", "seed", "manifests")
-since_fc6d777 = pytest.mark.parametrize("release", since("fc6d777"))
-since_4866eef8 = pytest.mark.parametrize("release", since("4866eef8"))
-since_34871043 = pytest.mark.parametrize("release", since("34871043"))
+since_fc6d777 = pytest.mark.parametrize("release", since("0.1.0+fc6d777"))
+since_0_2 = pytest.mark.parametrize("release", since("0.2.0"))
+since_0_3 = pytest.mark.parametrize("release", since("0.3.0"))
 
 
 @pytest.fixture
@@ -102,7 +102,7 @@ def test_a_tree_renders_from_the_vendor_snapshot_and_only_its_catalog_changes(wo
     assert all(path.startswith("_nyl/catalog/") for path in details["changed"])
 
 
-@since_34871043
+@since_0_3
 def test_republishing_changes_no_workload_claim_or_hook(tmp_path: Path, release: str) -> None:
     world = restore(tmp_path, f"{release}/rollout")
     world.git("config", "--global", f"url.{tmp_path}/.insteadOf", f"http://127.0.0.1:{GIT_PORT}/")
@@ -181,7 +181,7 @@ def test_a_started_teardown_continues_and_a_pending_one_waits(world: World) -> N
     assert world.ran() == ["started", "waiting"]
 
 
-@since_4866eef8
+@since_0_2
 def test_a_former_name_still_identifies_its_unit(world: World) -> None:
     uid = world.stored("observed/units/build.yaml", environment="staging")["unit"]["uid"]
     declaration = (world.project / "units/build.yaml").read_text().replace("movedFrom", "# was")
@@ -194,10 +194,10 @@ def test_a_former_name_still_identifies_its_unit(world: World) -> None:
     assert world.ran() == []
 
 
-@since_4866eef8
+@since_0_2
 def test_an_upgrade_adds_no_rerun_to_an_earlier_reapply_or_attestation(world: World, release: str) -> None:
-    """Since 34871043, a reapply reruns the consumers. The recording stopped before the one in `downstream`."""
-    owed = ["follower"] if release in since("34871043") else []
+    """Since 0.3.0, a reapply reruns the consumers. The recording stopped before the one in `downstream`."""
+    owed = ["follower"] if release in since("0.3.0") else []
     world.commit("Upgrade nyl")
 
     for _ in range(2):  # the second run reads the state that the first one wrote
@@ -208,7 +208,7 @@ def test_an_upgrade_adds_no_rerun_to_an_earlier_reapply_or_attestation(world: Wo
     assert ended.verdicts("downstream") == {"follower": "current"}
 
 
-@since_4866eef8
+@since_0_2
 def test_a_changed_producer_still_reruns_its_consumers(world: World) -> None:
     world.unit("schema", labels={"in": "reapplied"}, idempotent=True, script="true").commit()
 
@@ -217,7 +217,7 @@ def test_a_changed_producer_still_reruns_its_consumers(world: World) -> None:
     assert sorted(world.ran()) == ["consumer", "follower", "schema"]
 
 
-@since_4866eef8
+@since_0_2
 def test_recorded_passes_let_a_changed_consumer_run(world: World) -> None:
     world.write("scripts/gated.sh", (world.project / "scripts/gated.sh").read_text() + "true\n").commit()
 
@@ -226,13 +226,13 @@ def test_recorded_passes_let_a_changed_consumer_run(world: World) -> None:
     assert world.ran() == ["gated"]
 
 
-@since_4866eef8
+@since_0_2
 def test_a_command_that_had_succeeded_is_torn_down(world: World) -> None:
     assert world.reconcile("-e", "reapplied", "--allow-teardown").verdicts("reapplied")["removed"] == "removed"
     assert world.ran() == ["removed"]
 
 
-@since_4866eef8
+@since_0_2
 def test_an_uncertain_unit_waits_for_a_recovery(world: World) -> None:
     assert world.reconcile("-e", "doubtful", exits=4).verdicts("doubtful") == {"uncertain": "uncertain"}
     assert world.ran() == []
@@ -242,7 +242,7 @@ def test_an_uncertain_unit_waits_for_a_recovery(world: World) -> None:
     assert world.ran() == ["uncertain"]
 
 
-@since_4866eef8
+@since_0_2
 def test_a_saved_run_is_imported(world: World, release: str) -> None:
     world.nyl("recover", "-e", "offline", "--from-file", FIXTURE / release / "saved-run.json")
 
@@ -251,7 +251,7 @@ def test_a_saved_run_is_imported(world: World, release: str) -> None:
     assert world.ran() == []
 
 
-@since_4866eef8
+@since_0_2
 @pytest.mark.parametrize("tag", ["rolled-back", "failed", "failed-later"])
 def test_a_rejected_commit_needs_an_override(world: World, tag: str) -> None:
     promotion = ("promote", "launch", "--revision", world.git("rev-parse", tag, cwd=world.origin), "--reason", "Needed")
@@ -260,12 +260,12 @@ def test_a_rejected_commit_needs_an_override(world: World, tag: str) -> None:
     world.nyl(*promotion, "--allow-rejected")
 
 
-@since_4866eef8
+@since_0_2
 def test_a_rollback_stays_deployed(world: World) -> None:
     assert world.reconcile("-e", "live").verdicts("live") == {"site": "current"}
 
 
-@since_34871043
+@since_0_3
 def test_a_terragrunt_unit_is_current(world: World) -> None:
     world.environ["TF_VAR_server"] = "unused"
     world.commit("Upgrade nyl")
@@ -282,7 +282,7 @@ def adopted(world: World, tmp_path: Path, release: str) -> World:
     return adopted
 
 
-@since_34871043
+@since_0_3
 def test_an_adopted_terragrunt_repository_is_current_with_or_without_its_entries(world: World, adopted: World) -> None:
     current = dict.fromkeys(("app", "late", "looped", "net", "ordered", "other", "repointed"), "current")
     for _ in range(2):
@@ -295,12 +295,15 @@ def test_an_adopted_terragrunt_repository_is_current_with_or_without_its_entries
     assert world.ran() == []
 
 
-@since_34871043
-def test_a_terragrunt_unit_that_missed_a_change_of_its_dependency_runs_again(adopted: World) -> None:
-    assert adopted.plan("-e", "prod", exits=None).verdicts("prod") == {"base": "none", "stale": "execute"}
+@since_0_3
+def test_a_terragrunt_unit_that_missed_a_change_of_its_dependency_runs_again(adopted: World, release: str) -> None:
+    """Only 0.3.0 missed a dependency that was added after the discovery."""
+    action = "execute" if release == "0.3.0" else "none"
+
+    assert adopted.plan("-e", "prod", exits=None).verdicts("prod") == {"base": "none", "stale": action}
 
 
-@since_4866eef8
+@since_0_2
 def test_policy_results_stay_in_the_history(world: World) -> None:
     latest = world.report("history", "-e", "checked").json["details"]["transitions"][0]
 

@@ -46,7 +46,7 @@ def test_the_steps_of_every_upgrade(world: World, release: str, update_exits: in
 
 
 def test_a_unit_that_a_hotfix_retained_is_found_and_destroyed(tmp_path: Path) -> None:
-    world = restore(tmp_path, "34871043")
+    world = restore(tmp_path, "0.3.0")
     world.remove("units/cache.yaml").commit()
 
     assert re.search(r"cache .*retained", world.nyl(*printed("status", "patched"), exits=(0, 2)).stdout)
@@ -56,7 +56,7 @@ def test_a_unit_that_a_hotfix_retained_is_found_and_destroyed(tmp_path: Path) ->
 
 
 def test_a_failed_teardown_is_abandoned_and_a_removed_unit_is_forgotten(tmp_path: Path) -> None:
-    world = restore(tmp_path, "fc6d777")
+    world = restore(tmp_path, "0.1.0+fc6d777")
 
     world.nyl(*printed("recover", "leaving", "started"))
     world.nyl(*printed("state forget", "leaving", "waiting"))
@@ -67,7 +67,7 @@ def test_a_failed_teardown_is_abandoned_and_a_removed_unit_is_forgotten(tmp_path
 
 
 def test_the_hook_is_installed_in_a_tracked_directory(tmp_path: Path) -> None:
-    world = restore(tmp_path, "fc6d777")
+    world = restore(tmp_path, "0.1.0+fc6d777")
     world.git("config", "core.hooksPath", ".githooks")
 
     world.nyl(*printed("hooks install"))

@@ -14,7 +14,7 @@ from tests.support.servers.github_bodies import Pull
 from tests.support.worlds.previews import service, services, template
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", since("34871043"))]
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", since("0.3.0"))]
 
 STAGES = ("dev", "staging", "production")
 

@@ -82,19 +82,19 @@ def job(world: World) -> Iterator[Jobs]:
 
 @pytest.mark.slow
 def test_the_workflows_of_4db1baa_plan_and_apply(world: World, job: Jobs) -> None:
-    assert job("4db1baa/plan/plan", merge_group).steps[-1].outputs["environments"] == '["dev"]'
-    job("4db1baa/reconcile/reconcile", push, matrix={"environment": "dev"}, fails=True)
+    assert job("0.1.0+4db1baa/plan/plan", merge_group).steps[-1].outputs["environments"] == '["dev"]'
+    job("0.1.0+4db1baa/reconcile/reconcile", push, matrix={"environment": "dev"}, fails=True)
     assert world.ran() == ["new"]
 
     inputs = {"environment": "dev", "teardown": "true"}
-    plan = job("4db1baa/approve/plan", workflow_dispatch, inputs=inputs)
-    job("4db1baa/approve/approve", workflow_dispatch, inputs=inputs, needs={"plan": {"outputs": plan.outputs}})
+    plan = job("0.1.0+4db1baa/approve/plan", workflow_dispatch, inputs=inputs)
+    job("0.1.0+4db1baa/approve/approve", workflow_dispatch, inputs=inputs, needs={"plan": {"outputs": plan.outputs}})
 
     assert sorted(world.ran()) == ["gated", "new", "old"]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["fc6d777", "4866eef8"])
+@pytest.mark.parametrize("release", ["0.1.0+fc6d777", "0.2.0"])
 def test_the_staged_workflows_plan_and_apply(world: World, job: Jobs, release: str) -> None:
     planned = next(step for step in job(f"{release}/plan/plan", merge_group).steps if step.name == "Plan")
     assert planned.outputs["environments"] == '["dev"]'

@@ -9,6 +9,7 @@ import pytest
 from scripts.soaking import against
 from scripts.soaking.comparison import Skip, reason_to_skip, regressions
 from scripts.soaking.releases import ReleaseError, resolve
+from scripts.versions import COMMITS
 from tests.scenarios.histories.enumeration import all_histories
 from tests.scenarios.histories.model import Resource
 from tests.scenarios.histories.runner import Result, Runner
@@ -88,6 +89,15 @@ def test_a_revision_that_is_not_a_release_is_an_error(world: World, revision, me
     world.commit()
     with pytest.raises(ReleaseError, match=message):
         resolve(revision, world.root)
+
+
+def test_a_version_names_its_commit_in_a_clone_without_tags(world: World, monkeypatch):
+    released = world.write("nyl/cli/main.py", "").commit()
+    later = world.commit()
+    monkeypatch.setitem(COMMITS, "1.0.0", released)
+
+    assert resolve("1.0.0", world.root) == released
+    assert resolve("main", world.root) == later
 
 
 def test_a_history_runs_the_release_instead_of_the_working_tree(tmp_path: Path):

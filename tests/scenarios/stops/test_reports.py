@@ -117,7 +117,7 @@ def test_a_pull_requests_plan_has_the_next_step_of_a_failed_unit(project: Projec
     assert reader.unit("job")["result"] == "executed"
 
 
-@pytest.mark.parametrize("release", ["4db1baa", "fc6d777"])
+@pytest.mark.parametrize("release", ["0.1.0+4db1baa", "0.1.0+fc6d777"])
 def test_hints_name_only_the_inputs_of_an_earlier_releases_workflows(project: Project, release: str) -> None:
     workflows = project.remove(".github/workflows").root / ".github/workflows"
     shutil.copytree(ACTION / "tests/compatibility/fixture" / release / "workflows", workflows)

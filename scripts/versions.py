@@ -1,0 +1,17 @@
+"""The released versions and their commits. Scripts and tests use this table, so they work in a clone without tags."""
+
+COMMITS = {
+    # Two releases have the version 0.1.0.
+    "0.1.0+4db1baa": "4db1baaa82c685b69c229a0621c1928935045788",
+    "0.1.0+fc6d777": "fc6d7773934070d361a8fec370b2a42ac75c125b",
+    "0.2.0": "4866eef81d41c4079c36e566f7a2ca7f9389e9dc",
+    "0.3.0": "34871043096110e474c07345448fd469cfee8c25",
+    "0.4.0": "4d25f60cc0c2606c33c4937c61fedc862fa71115",
+}
+RELEASES = tuple(COMMITS)
+"""The versions, oldest first."""
+
+
+def revision_of(name: str) -> str:
+    """Return the commit of a released version. Any other name is already a Git revision."""
+    return COMMITS.get(name, name)
