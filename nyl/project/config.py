@@ -19,6 +19,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.text import suggest, text_problem
 from nyl.project.github_settings import GitHubSettings, github_settings
+from nyl.project.runner_settings import variable_problem
 
 _MAX_CONCURRENCY = 256
 _MAX_DEPTH = 200
@@ -30,7 +31,15 @@ _to_json = json.JSONEncoder(allow_nan=False).encode
 _ALIASED = re.compile(r"([^/\s]+/)?[^/\s]+/[^/\s]+")
 
 FILE_NAME = "nyl.toml"
-NEW_PROJECT = b"# Settings of this nyl project.\n[orchestration]\nfail_on_failed_attestation = true\n"
+NEW_PROJECT = b"""\
+# Settings of this nyl project.
+[runner]
+# Every unit receives these environment variables if they are set.
+variables = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "all_proxy", "no_proxy"]
+
+[orchestration]
+fail_on_failed_attestation = true
+"""
 """The nyl.toml that `nyl discover` creates."""
 _KEYS = {
     "orchestration": ("concurrency", "lease_grace", "resolution_timeout", "fail_on_failed_attestation"),
@@ -49,6 +58,7 @@ _KEYS = {
     "helm": ("repositories",),
     "git": ("sign",),
     "reports": ("public_variables",),
+    "runner": ("variables",),
 }
 _SECTIONS = (*_KEYS, "units", "github")
 
@@ -154,6 +164,8 @@ class ProjectConfig:
     github: GitHubSettings = field(default_factory=GitHubSettings)
     helm_repositories: Mapping[str, HelmRepository] = field(default_factory=dict)
     """By URL, without a trailing slash."""
+    runner_variables: tuple[str, ...] = ()
+    """The names of the variables that every unit receives."""
 
 
 def load_config(data: bytes | None, file: str = FILE_NAME) -> ProjectConfig:
@@ -175,6 +187,7 @@ def load_config(data: bytes | None, file: str = FILE_NAME) -> ProjectConfig:
     public_variables = _public_variables(reader, reader.section(table, "reports"))
     github = github_settings(reader, github_table) if github_table else GitHubSettings()
     helm_repositories = _helm_repositories(reader, reader.section(table, "helm"))
+    runner_variables = _runner_variables(reader, reader.section(table, "runner"))
     reader.problems.raise_any()
     return ProjectConfig(
         orchestration=orchestration,
@@ -191,6 +204,7 @@ def load_config(data: bytes | None, file: str = FILE_NAME) -> ProjectConfig:
         public_variables=public_variables,
         helm_repositories=helm_repositories,
         github=github,
+        runner_variables=runner_variables,
     )
 
 
@@ -488,6 +502,14 @@ def _sign_commits(reader: TomlReader, table: Mapping[str, Any]) -> bool:
 def _public_variables(reader: TomlReader, table: Mapping[str, Any]) -> tuple[str, ...]:
     reader.only(table, "reports", _KEYS["reports"])
     return tuple(reader.take(table, "reports", "public_variables", (), _as_names, "a list of names or patterns"))
+
+
+def _runner_variables(reader: TomlReader, table: Mapping[str, Any]) -> tuple[str, ...]:
+    reader.only(table, "runner", _KEYS["runner"])
+    names = tuple(reader.take(table, "runner", "variables", (), _as_names, "a list of variable names"))
+    for problem, fix in filter(None, map(variable_problem, names)):
+        reader.reject("runner", "variables", f"`runner.variables` is invalid: {problem}.", fix)
+    return names
 
 
 def _lines(text: str, defaults: Mapping[str, Mapping[str, Any]]) -> dict[str, int]:

@@ -3,7 +3,6 @@
 import json
 import os
 import pwd
-import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -13,9 +12,11 @@ from typing import Any, cast
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.project.resources import Admission
+from nyl.project.runner_settings import CREDENTIAL_NAME
 from nyl.project.secrets import SecretsProvider, VariableSecrets, how_to_set
 from nyl.project.units import RenderedUnit
 from nyl.units.driver import Driver, ReceiptFacts, UsesSecrets
+from nyl.units.machine import proxy_credentials
 from nyl.units.outcomes import Failed, FailureCategory
 
 WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
@@ -23,10 +24,6 @@ WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
 
 _BASE = ("PATH", "HOME", "LANG", "USER", "LOGNAME")
 _DEFAULTS = {"PATH": "/usr/local/bin:/usr/bin:/bin", "LANG": "C.UTF-8"}
-_CREDENTIAL = re.compile(
-    r"(^|_)(TOKEN|SECRET|PASSWORD|PASSWD|PASSPHRASE|KEY)$|SECRET|^TF_TOKEN_|^GOOGLE_(BACKEND_)?CREDENTIALS$",
-    re.IGNORECASE,
-)
 _BY_NAME_ONLY = ("GITHUB_TOKEN", "GH_TOKEN", "NYL_*")
 """Variables that no pattern matches. NYL_* includes the project's secrets and the Action's copy of the GitHub token."""
 
@@ -51,7 +48,7 @@ class Admitted:
     """A unit's environment variables and secrets. The unit must not start if any is `missing`."""
 
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The base variables and those declared in `spec.env`. The context adds TMPDIR."""
+    """The base and machine variables, and those declared in `spec.env`. The context adds TMPDIR."""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The secrets that the driver requested, by key."""
     missing: tuple[str, ...] = ()
@@ -64,7 +61,7 @@ class Admitted:
     @property
     def secret_values(self) -> tuple[str, ...]:
         """The distinct values to mask."""
-        return tuple(dict.fromkeys(self.named_secrets.values()))
+        return tuple(dict.fromkeys((*self.named_secrets.values(), *proxy_credentials(self.variables))))
 
     def warnings(self, environment: str, unit: str, secret_variables: Mapping[str, str]) -> Iterator[Diagnostic]:
         """Warn about each secret, and each of the unit's variables from a GitHub secret, that is too short to mask."""
@@ -92,10 +89,13 @@ def admit_unit(
     provider: SecretsProvider | None,
     keys: Collection[str] = (),
     recorded: ReceiptFacts | None = None,
+    *,
+    machine: Collection[str] = (),
 ) -> Admitted:
     """Return the variables for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
 
-    Pass `recorded` if the spec comes from the state, where the user cannot edit it.
+    Pass `recorded` if the spec comes from the state, where the user cannot edit it. `machine` is the result of
+    `machine_variables`.
     """
     env = spec.get("env", {})
     allow_empty = env.get("allowEmptySecrets", ())
@@ -107,7 +107,7 @@ def admit_unit(
         environ,
         provider or NoSecrets(),
         keys,
-        optional=env.get("optional", ()),
+        optional=(*machine, *env.get("optional", ())),
         assigned=env.get("values", {}),
         allow_empty=allow_empty,
         is_editable=recorded is None,
@@ -301,7 +301,7 @@ def _secret_problems(
 
 def _is_credential(name: str, value: str) -> bool:
     """Return whether a variable looks like a credential, as opposed to a path to one."""
-    return bool(_CREDENTIAL.search(name)) and len(value) >= 8 and not value.startswith("/")
+    return bool(CREDENTIAL_NAME.search(name)) and len(value) >= 8 and not value.startswith("/")
 
 
 def covers(globs: Sequence[str], entry: str) -> bool:

@@ -177,6 +177,7 @@ class UnitContext:
         *,
         capture_stdout: bool = False,
     ) -> ToolResult:
+        from nyl.core.process.mise import with_trusted_paths
         from nyl.core.process.supervision import ToolCall
         from nyl.core.process.tools import run_tool
 
@@ -184,7 +185,7 @@ class UnitContext:
         call = ToolCall(
             argv=tuple(command.argv),
             cwd=command.cwd or self.checkout,
-            variables={**self.variables, **command.variables},
+            variables=with_trusted_paths({**self.variables, **command.variables}, self.roots.values()),
             public=transcript.feed,
             cancellation=self.cancellation,
             deadline=self.deadline,

@@ -179,12 +179,17 @@ def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dic
     return {name: value for name, value in environ.items() if value and name not in own}
 
 
-def withheld_targets(spec: Mapping[str, Any], environ: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield the withheld variables that select a cluster or account, unless the unit selects its own."""
+def withheld_targets(
+    spec: Mapping[str, Any], environ: Mapping[str, str], machine: Collection[str] = ()
+) -> Iterator[Withheld]:
+    """Yield the withheld variables that select a cluster or account, unless the unit selects its own.
+
+    `machine` has the names in `runner.variables`, which every unit receives.
+    """
     runner = runner_variables(spec, environ)
     env = spec.get("env", {})
     assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
-    listed = (*env.get("passthrough", ()), *env.get("optional", ()))
+    listed = (*env.get("passthrough", ()), *env.get("optional", ()), *machine)
     for target, names in _TARGETS.items():
         # A context that the unit selects is still looked up in the withheld file.
         relevant = names if assigned.isdisjoint(names) else _KUBECONFIGS.intersection(names)

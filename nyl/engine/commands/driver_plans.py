@@ -186,7 +186,8 @@ def withheld_warnings(invocation: Invocation, survey: Survey, units: Iterable[Un
 
         unit = prepared.units[name].rendered
         choices = Choices.of(unit, prepared.rendered.environment, prepared.rendered.project.config)
-        for withheld in withheld_targets(survey.resolutions[name].resolved_spec or unit.spec, workspace.environ):
+        spec = survey.resolutions[name].resolved_spec or unit.spec
+        for withheld in withheld_targets(spec, workspace.environ, workspace.config.runner_variables):
             yield replace(choices.warning(withheld), environment=prepared.name, unit=name)
 
 

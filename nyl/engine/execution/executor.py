@@ -33,6 +33,7 @@ from nyl.state.model.documents import DesiredUnit
 from nyl.units.admission import Admitted, admit_unit, explain_withheld, secret_keys
 from nyl.units.context import UnitContext, reset_checkout
 from nyl.units.driver import ReceiptFacts, ResolvedUnit, TeardownOrder
+from nyl.units.machine import machine_variables, proxy_warning
 from nyl.units.outcomes import (
     AwaitingApproval,
     Failed,
@@ -257,7 +258,7 @@ class UnitExecutor(Struct, frozen=True):
         workspace = self.invocation.workspace
         spec = spec or unit.rendered.spec
         keys = secret_keys(unit.driver, unit.rendered.spec)
-        admitted = admit_unit(spec, workspace.environ, self.secrets, keys, recorded)
+        admitted = self._admit(spec, keys, recorded)
         if missing := admitted.failure():
             return replace(missing, started=False)
         with ExitStack() as stack:
@@ -285,9 +286,23 @@ class UnitExecutor(Struct, frozen=True):
             if stopped := self._preflight(unit, start, context, is_editable=admitted.is_editable):
                 return stopped
             outcome = self._call_driver(unit, place, act, context, operation)
+            if _is_tool_failure(outcome) and not workspace.cancellation.cancelled:
+                self._warn_about_proxy(unit, spec, admitted)
             if isinstance(outcome, Failed):
                 return explain_withheld(outcome, spec, workspace.environ)
             return outcome
+
+    def _admit(
+        self, spec: Mapping[str, Any], keys: Sequence[str] = (), recorded: ReceiptFacts | None = None
+    ) -> Admitted:
+        workspace = self.invocation.workspace
+        # The working tree describes this machine. The commit of a teardown or a rollback may predate the setting.
+        machine = machine_variables(spec, workspace.config.runner_variables)
+        return admit_unit(spec, workspace.environ, self.secrets, keys, recorded, machine=machine)
+
+    def _warn_about_proxy(self, unit: CheckedUnit, spec: Mapping[str, Any], admitted: Admitted) -> None:
+        if warning := proxy_warning(spec, self.invocation.workspace.environ, admitted.variables):
+            self.warnings.append(replace(warning, environment=self.environment, unit=unit.name))
 
     def _check_claims(self, unit: CheckedUnit, operation: Operation) -> Failed | None:
         """Return the failure of a unit whose claims were refused."""
@@ -334,7 +349,7 @@ class UnitExecutor(Struct, frozen=True):
         """Prepare a slot for a query that is not part of a unit's work. Raises NylError or OSError."""
         from nyl.units.context import private_folder
 
-        admitted = admit_unit(spec, self.invocation.workspace.environ, self.secrets)
+        admitted = self._admit(spec)
         with self.slots.slot() as slot, private_folder() as temporary:
             checkouts = slot.prepare(place)
             context = self._context(unit, checkouts, temporary, admitted, lambda _: None)
@@ -352,7 +367,9 @@ class UnitExecutor(Struct, frozen=True):
         if stops:
             # Without `TF_WORKSPACE` or a `-target`, the unit would change other resources than the operator meant.
             return Failed(FailureCategory.VARIABLES, True, ". ".join(stops), started=False)
-        withheld = (*withheld_targets(start.spec, self.invocation.workspace.environ), *found.withheld)
+        workspace = self.invocation.workspace
+        targets = withheld_targets(start.spec, workspace.environ, workspace.config.runner_variables)
+        withheld = (*targets, *found.withheld)
         warnings = [choices.warning(each) for each in withheld]
         if is_editable:
             warnings += found.warnings
@@ -463,6 +480,13 @@ def apply_within(
     if not isinstance(outcome, AwaitingApproval):
         return outcome
     return LimitExceeded(outcome.digest, f"its plan changed after it was checked; the new digest is {outcome.digest}")
+
+
+def _is_tool_failure(outcome: object) -> bool:
+    """Return whether a tool failed or timed out, as opposed to one of nyl's checks stopping the unit."""
+    if isinstance(outcome, Failed):  # a version manager's shim may download the tool
+        return outcome.category in (FailureCategory.EXECUTION, FailureCategory.VERSION)
+    return isinstance(outcome, Uncertain | Unknown)
 
 
 def _other_preview_spec(prepared: PreparedEnvironment, unit: str) -> Mapping[str, Any] | None:

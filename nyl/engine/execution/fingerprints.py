@@ -12,6 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.canonical import digest
+from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.masking import tool_masker
 from nyl.core.process.cancellation import CancellationToken, Job, WorkerPool
@@ -23,6 +24,7 @@ from nyl.engine.prepare.units import CheckedUnit
 from nyl.state.model.documents import InputRecord
 from nyl.units.admission import admit_unit
 from nyl.units.context import UnitContext
+from nyl.units.machine import machine_variables, proxy_warning
 
 
 class Fingerprints(Struct):
@@ -36,6 +38,8 @@ class Fingerprints(Struct):
     _known: dict[tuple[str, str], str] = {}
     """The results, by unit and digest of the resolved spec."""
     secret_values: Callable[[], Iterable[str]] = tuple
+    runner_variables: tuple[str, ...] = ()
+    """The names in `runner.variables`."""
 
     def __call__(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
         """Return the digest of the fingerprint's output. Raises NYL-FINGERPRINT-FAILED."""
@@ -49,7 +53,9 @@ class Fingerprints(Struct):
         from nyl.units.commands.steps import fingerprint
         from nyl.units.context import private_folder
 
-        admitted = admit_unit(spec, self.environ, None)
+        # The output is in the execution key, so a runner's sort order or date format would run the unit again.
+        machine = machine_variables(spec, self.runner_variables, with_locale=False)
+        admitted = admit_unit(spec, self.environ, None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
             place = self.workplace(unit.name)
             # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules. An unavailable
@@ -68,8 +74,14 @@ class Fingerprints(Struct):
                 revision=place.contents[MAIN].commit,
                 roots=roots,
             )
-            with metadata_outside(context.roots[MAIN]):
-                return fingerprint(argv, unit.resolved(self.environment, spec), context)
+            try:
+                with metadata_outside(context.roots[MAIN]):
+                    return fingerprint(argv, unit.resolved(self.environment, spec), context)
+            except NylError as error:
+                hint = proxy_warning(spec, self.environ, admitted.variables)
+                if hint and error.diagnostic.code is Code.FINGERPRINT_FAILED:
+                    error.diagnostic = replace(error.diagnostic, fix=f"{error.diagnostic.fix}; {hint.fix}")
+                raise
 
 
 class KeyInputs(Struct, frozen=True):

@@ -19,6 +19,7 @@ from nyl.project.resources import Environment
 from nyl.units.admission import Admitted, admit_unit
 from nyl.units.commands.steps import arguments, interruption_reason, with_script_file
 from nyl.units.context import UnitContext, private_folder
+from nyl.units.machine import machine_variables
 from nyl.units.outcomes import Failed, FailureCategory, Planned
 
 MAX_OUTPUT = 8000
@@ -79,7 +80,8 @@ class PolicyCheck(Struct, frozen=True):
         context.sink(f"Checking policy {self._label(version)}")
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.ending_with(error.diagnostic.message)
-        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, self.invocation.secrets)
+        machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
+        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, self.invocation.secrets, machine=machine)
         context.masker.add(*admitted.secret_values)
         if isinstance(context.masker, DisplayMasker):
             context.masker.hide_variables(likely_secrets(admitted.variables))
@@ -100,8 +102,9 @@ class PolicyCheck(Struct, frozen=True):
         try:
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
                 place = version.place(self.invocation.workspace)
-                checkout = slot.prepare(place, check_filters=policy.files is not None)[MAIN]
-                own = self._context(context, admitted, checkout, temporary, output.add)
+                checkouts = slot.prepare(place, check_filters=policy.files is not None)
+                own = self._context(context, admitted, checkouts[MAIN], temporary, output.add)
+                own.roots = place.roots(checkouts)
                 own.deadline = min(time.monotonic() + policy.timeout.total_seconds(), context.deadline or math.inf)
                 plan_file = temporary / "plan.json"
                 plan_file.touch(mode=0o600)  # the plan contains sensitive values

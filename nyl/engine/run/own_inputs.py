@@ -200,6 +200,13 @@ def _key_inputs(
 
     workspace = invocation.workspace
     fingerprints = Fingerprints(
-        prepared.name, slots, place, workspace.environ, workspace.cancellation, known, workspace.secret_values
+        prepared.name,
+        slots,
+        place,
+        workspace.environ,
+        workspace.cancellation,
+        known,
+        workspace.secret_values,
+        workspace.config.runner_variables,
     )
     return KeyInputs(prepared.contents, prepared.inputs, fingerprints)

@@ -16,6 +16,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.process.cancellation import CancellationToken
+from nyl.core.process.mise import path_with_selected
 from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace
@@ -50,7 +51,8 @@ class Program:
     """The error raised if the program cannot be started."""
 
     def __init__(self, environ: Mapping[str, str], scratch: Path, cancellation: CancellationToken) -> None:
-        self._environ = environ
+        # A shim would not find its version from the private directory and HOME. Kustomize also starts Helm.
+        self._environ = {**environ, "PATH": path_with_selected(sorted({self.name, "helm"}), environ)}
         self._scratch = scratch
         self._cancellation = cancellation
 
@@ -66,7 +68,7 @@ class Program:
         return self._run(
             arguments,
             {
-                "PATH": self._environ.get("PATH", os.defpath),
+                "PATH": self._environ["PATH"],
                 "HOME": home,
                 "HELM_CONFIG_HOME": f"{home}/config",
                 "LC_ALL": "C",
@@ -121,7 +123,7 @@ class Helm(Program):
 
 def helm_identity(environ: Mapping[str, str], program: str = "helm") -> str:
     """Fingerprint a program on PATH without running it. Return '' if there is none."""
-    executable = shutil.which(program, path=environ.get("PATH", os.defpath))
+    executable = shutil.which(program, path=path_with_selected([program], environ))
     if executable is None:
         return ""
     real = Path(executable).resolve()

@@ -277,7 +277,7 @@ def tls_settings(repository: ImageRepository, tool: str, context: ExecutionConte
             certificates += sorted((directory / "certs.d" / repository.host).iterdir())
     clients = ((str(file), str(file.with_suffix(".key"))) for file in certificates if file.suffix == ".cert")
     authorities = [file for file in certificates if file.suffix == ".crt"]
-    return TlsSettings(_write_bundle(authorities, context) if authorities else None, next(clients, None), is_insecure)
+    return TlsSettings(_write_bundle(authorities, context), next(clients, None), is_insecure)
 
 
 def is_temporary(response: "Response") -> bool:
@@ -355,8 +355,14 @@ def _is_insecure_for_docker(repository: ImageRepository, file: Path) -> bool:
     return False
 
 
-def _write_bundle(authorities: list[Path], context: ExecutionContext) -> str:
-    default = Path(context.variables.get("SSL_CERT_FILE") or DEFAULT_CA_BUNDLE_PATH)
+def _write_bundle(authorities: list[Path], context: ExecutionContext) -> str | None:
+    """Like the builders, keep trusting public authorities with SSL_CERT_FILE, and ignore that file if it is missing."""
+    extra = context.variables.get("SSL_CERT_FILE", "")
+    if not extra and not authorities:
+        return None
+    files = [Path(DEFAULT_CA_BUNDLE_PATH), *authorities]
+    if Path(extra).is_file():
+        files.append(Path(extra))
     bundle = context.temporary / "ca-bundle.pem"
-    bundle.write_bytes(b"\n".join(file.read_bytes() for file in (default, *authorities)))
+    bundle.write_bytes(b"\n".join(file.read_bytes() for file in files))
     return str(bundle)

@@ -17,6 +17,7 @@ from typing import Any
 import trustme
 
 from tests.support.kubernetes.charts import packed
+from tests.support.servers.proxy import PROXIED_HOST
 
 _MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 _CONFIG = "application/vnd.cncf.helm.config.v1+json"
@@ -150,7 +151,7 @@ def chart_server(folder: Path) -> Iterator[ChartServer]:
     ca = folder / "ca.pem"
     authority.cert_pem.write_to_path(str(ca))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert("127.0.0.1").configure_cert(context)
+    authority.issue_cert("127.0.0.1", PROXIED_HOST).configure_cert(context)
     listener = _Listener(context, ca)
     thread = threading.Thread(target=listener.serve_forever, kwargs={"poll_interval": 0.02}, daemon=True)
     thread.start()

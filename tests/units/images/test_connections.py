@@ -8,6 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
 from nyl.units.images.credentials import Credentials, login_file
 from nyl.units.images.spec import ImageRepository
@@ -16,6 +17,7 @@ from nyl.units.outcomes import Verified
 from tests.support.servers.image_registry import image_registry
 from tests.support.servers.registry_front import RegistryFront, registry_front
 from tests.support.tools import tool
+from tests.units.building import Bench
 from tests.units.images.bench import ImageBench
 from tests.units.images.stub import BUILDX, pushes
 
@@ -158,3 +160,16 @@ def test_https_uses_certs_d_and_accepts_any_certificate_on_localhost(
             assert "does not hold" in str(image.verify({"digest": f"sha256:{'0' * 64}"}, **BUILDX))
         finally:
             server.shutdown()
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_ssl_cert_file_adds_to_the_public_authorities(tmp_path: Path, exists: bool) -> None:
+    context = Bench(tmp_path).context
+    context.variables = {"HOME": str(tmp_path), "SSL_CERT_FILE": str(tmp_path / "ca.pem")}
+    if exists:
+        (tmp_path / "ca.pem").write_text("private authority")
+
+    bundle = Path(tls_settings(ImageRepository("registry.example.com/web"), "buildx", context).ca_bundle).read_bytes()
+
+    assert Path(DEFAULT_CA_BUNDLE_PATH).read_bytes() in bundle
+    assert (b"private authority" in bundle) == exists
