@@ -29,6 +29,7 @@ _IMPLIED_FILES = {
 _DIRECTORY_OPTIONS = ("-C", "--directory", "--prefix")
 _OPERATORS = "();|&\n"
 _SCRIPT_SUFFIXES = (".sh", ".bash", ".zsh", ".mk", ".py", ".rb", ".pl", ".js", ".mjs", ".ts")
+_SHELL_SUFFIXES = ("", ".sh", ".bash", ".zsh")
 _COMMENT = re.compile(r"(^|\s)#.*")
 _COMPUTED_DIRECTORY = re.compile(r"""(\$\w+|[})"'])(?<![\s=(]["'])/""")
 """The start of a path such as `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`."""
@@ -70,6 +71,8 @@ class NamedFiles(Struct, frozen=True, dict=True):
     tree: SourceTree
     project: str
     declared: Sequence[str] = ()
+    follows_imports: bool = True
+    """Whether to follow packages and imports such as `require("./config")`. Python modules are always followed."""
 
     @property
     def has_step_files(self) -> bool:
@@ -164,8 +167,16 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return found
 
     def _named_in(self, script: str, words: Sequence[str]) -> set[str]:
-        modules = [f"{word.replace('.', '/')}.py" for word in words] if script.endswith(".py") else []
+        suffix = posixpath.splitext(script)[1]
+        stems = [word.replace(".", "/") for word in words] if suffix == ".py" else words
+        modules = [stem + ending for ending in self._module_endings(suffix) for stem in stems]
         return self._located([*words, *modules], posixpath.dirname(script))
+
+    def _module_endings(self, suffix: str) -> tuple[str, ...]:
+        """Return the endings that an import may omit. Most languages import their own files without the suffix."""
+        if self.follows_imports and suffix not in _SHELL_SUFFIXES:
+            return (suffix, f"/index{suffix}", f"/__init__{suffix}")
+        return (suffix,) if suffix == ".py" else ()
 
     def _located(self, words: Iterable[str], *directories: str) -> set[str]:
         relative = (word for word in words if not word.startswith("/"))

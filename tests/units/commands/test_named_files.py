@@ -48,7 +48,7 @@ def test_a_file_that_only_the_steps_name_is_a_safe_update(spec, files, edited):
     assert changes(spec, files, {edited: "corrected"}) == StepChanges((edited,))
 
 
-@pytest.mark.parametrize("script", ["delete", "# see lib.sh", 'rm "/lib.sh"', "cat README.md"])
+@pytest.mark.parametrize("script", ["delete", "# see lib.sh", 'rm "/lib.sh"', "cat README.md", "rm -r lib"])
 def test_a_file_that_no_step_names_changes_nothing(script):
     assert changes({}, {"down.sh": script}, {"lib.sh": "edited"}) == StepChanges()
 
@@ -101,6 +101,21 @@ def test_an_update_is_unsafe_if_the_command_and_teardown_reach_a_changed_file_in
 def test_other_changes_do_not_hold_back_a_corrected_teardown(up, down, edited):
     files = {"up.sh": up, "down.sh": down, "ops/remove.sh": ""}
     assert changes({}, files, {"down.sh": f"{down} --yes", edited: "edited"}).is_safe_update
+
+
+@pytest.mark.parametrize(
+    ("script", "text", "helper"),
+    [
+        ("up.js", 'require("./config")', "config.js"),
+        ("ops/up.js", 'require("../config")', "config/index.js"),
+        ("up.ts", "import { name } from './db.config';", "db.config.ts"),
+        ("up.rb", 'require_relative "config"', "config.rb"),
+        ("up.py", "from ops.config import name", "ops/config/__init__.py"),
+    ],
+)
+def test_an_update_is_unsafe_if_the_command_imports_a_changed_file(script, text, helper):
+    found = changes({"command": ["run", script]}, {script: text, helper: "old"}, {"down.sh": "new", helper: "other"})
+    assert found.undeployed == (helper,)
 
 
 def test_a_deleted_helper_is_missing_only_while_a_step_names_it():
