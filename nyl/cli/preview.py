@@ -99,8 +99,8 @@ def down_command(name: str, view: "View", **options: Any) -> "Exit":
     Approvals, holds, policies and `deletionPolicy: Retain` do not apply. If a teardown fails, the preview expires, so
     that `nyl preview prune` retries it.
 
-    Exits 0 if the preview was removed or does not exist, 2 if it is in use, 3 if a teardown failed, or 4 if an outcome
-    is unknown.
+    Exits 0 if the preview was removed or does not exist, 2 if it is in use or a skipped teardown may leave its
+    resources behind, 3 if a teardown failed, or 4 if an outcome is unknown.
     """
     from nyl.cli.shared.invocation import run_unit_operation
     from nyl.engine.model.requests import TeardownRequest

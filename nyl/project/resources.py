@@ -222,6 +222,7 @@ class EnvironmentTemplate(Struct, frozen=True):
     spec: Mapping[str, Any]
     ttl: timedelta
     location: Location
+    requires_claims: bool = False
 
 
 class EnvironmentGroup(Struct, frozen=True):

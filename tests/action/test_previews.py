@@ -173,6 +173,20 @@ def test_a_failed_preview_is_pruned_after_its_template_is_deleted(world: World, 
     world.remove(PREVIEW_WORKFLOW).nyl("update", "github", "--check")
 
 
+def test_the_comment_of_a_kept_preview_has_both_fixes(world: World, github: Hosting) -> None:
+    world.unit("db", teardown="echo DROP $NYL_ENVIRONMENT | cat", labels=PREVIEWED).initialise().reconcile()
+    request = Pull()
+    event = push_to(github, request)
+    assert github.preview(event), github.log
+    request.state = "closed"
+    for removal in (event, schedule(event.sha)):
+        assert not github.preview(removal)
+        [comment] = github.api.comments
+        assert "The preview was kept" in comment.body
+        assert "`nyl preview down --source HEAD pr-7` in a terminal" in comment.body
+        assert "`nyl preview down --allow-incomplete pr-7` in a terminal" in comment.body
+
+
 def test_an_existing_preview_survives_an_api_failure_and_other_commands_reject_it(
     world: World, runner: Runners
 ) -> None:

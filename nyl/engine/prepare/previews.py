@@ -4,7 +4,7 @@ A preview's branch is unreviewed and may edit or delete any Environment. Its che
 branch's declarations and the states on the remote.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
@@ -28,6 +28,10 @@ if TYPE_CHECKING:
     from nyl.units.source_tree import SourceTree
 
 _SAMPLES = ("sample-1", "sample-2")
+_CLAIM_OR_DESELECT = (
+    "name its resources with `{{ environment.metadata.name }}` and list them in `spec.claims`; if they are shared, "
+    "leave the unit out of the template's `unitSelector`"
+)
 
 
 def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
@@ -131,8 +135,14 @@ def template_problems(
     # Both samples can have the same conflict with a declared environment.
     conflicts = {problem.unit: problem for problem in reversed(claim_problems((*declared, *own), (first, second)))}
     units = check.units[first]
-    twins = check.units[second]
-    shared = filter(None, (_sharing_warning(unit, twins[name]) for name, unit in units.items() if name in twins))
+    unclaimed = [unit for unit in units.values() if _lacks_claims(unit)]
+    if template.requires_claims:
+        shared = [_missing_claims_error(unit) for unit in unclaimed]
+    else:
+        # Many correct scripts also run in a declared environment, so only `up` warns about those.
+        environments = project.declared.values() if name else ()
+        selected_by = {unit.name: each.name for each in environments for unit in project.selected(each)}
+        shared = list(_sharing_warnings(unclaimed, check.units[second], selected_by))
     inputs = check_inputs(samples[0], units.values())
     return tuple(_about(template, problem) for problem in (*inputs, *reversed(conflicts.values()), *shared))
 
@@ -141,19 +151,39 @@ def _about(template: EnvironmentTemplate, problem: Diagnostic) -> Diagnostic:
     return replace(problem, message=f"EnvironmentTemplate {template.name}: {problem.message}", environment=None)
 
 
-def _sharing_warning(unit: CheckedUnit, twin: CheckedUnit) -> Diagnostic | None:
-    """Compare the two samples of a Command that has no claims."""
+def _lacks_claims(unit: CheckedUnit) -> bool:
     spec = unit.rendered.spec
-    other = twin.rendered.spec
-    if not unit.is_script or "teardown" not in spec or "claims" in spec:
-        return None
-    if teardown_inputs(spec) != teardown_inputs(other) or selects_by_environment(spec, other):
-        return None
-    message = (
-        f"Command {unit.name} has the same teardown in every preview, so nyl cannot tell whether each preview deletes "
-        "only its own resources."
+    return unit.is_script and "teardown" in spec and "claims" not in spec
+
+
+def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
+    message = f"Command {unit.name} has a teardown but no `claims`, and the template sets `requireClaims`."
+    return Diagnostic(
+        Code.PREVIEW_INVALID, message, _CLAIM_OR_DESELECT, Severity.ERROR, None, unit.name, unit.rendered.location
     )
-    fix = "to settle that, name its resources with `{{ environment.metadata.name }}` and list them in `spec.claims`"
+
+
+def _sharing_warnings(
+    unclaimed: Iterable[CheckedUnit], twins: Mapping[str, CheckedUnit], selected_by: Mapping[str, str]
+) -> Iterator[Diagnostic]:
+    """Compare each Command with its second sample. `selected_by` has a declared environment that selects it too."""
+    for unit in unclaimed:
+        if unit.name not in twins:
+            continue
+        spec = unit.rendered.spec
+        other = twins[unit.name].rendered.spec
+        if spec["teardown"] != other.get("teardown") or selects_by_environment(spec, other):
+            continue
+        if unit.name in selected_by:
+            # Different `values` or `env` prove nothing here, because the step may ignore them.
+            yield _sharing_warning(unit, f"removing a preview deletes the resources of {selected_by[unit.name]}")
+        elif teardown_inputs(spec) == teardown_inputs(other):
+            yield _sharing_warning(unit, "each preview deletes only its own resources")
+
+
+def _sharing_warning(unit: CheckedUnit, question: str) -> Diagnostic:
+    message = f"Command {unit.name} has the same teardown in every preview, so nyl cannot tell whether {question}."
+    fix = f"{_CLAIM_OR_DESELECT}; then set `spec.requireClaims: true` on the template"
     return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)
 
 

@@ -33,6 +33,7 @@ from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.attempts import attempts_of, for_teardown, with_own_version, without_attempts
 from nyl.engine.rules.claims import SEPARATE_PREVIEW
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.previews import adds_own_claim
 from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.transaction import Transaction
 from nyl.project.config import FILE_NAME, load_config
@@ -134,9 +135,11 @@ class _Removal(TeardownRun):
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
         )
         self._lifecycle = lifecycle_work(self._invocation.states, self._facts(snapshot), permissions, {}, executor)
+        assert self._lifecycle.preview is not None
+        if not self._request.allow_incomplete:
+            self._lifecycle.preview.complete_removal = self._continuation
         if commit := self._recorded.source_commit:
             corrections = corrections_at(self._invocation, self._ledger, commit)
-            assert self._lifecycle.preview is not None
             self._corrected = corrections.documents
             self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
@@ -152,9 +155,19 @@ class _Removal(TeardownRun):
             ledger.desired[name] = self._with_request(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
+        assert self._lifecycle.preview is not None
+        # --allow-incomplete releases all of these units, so also report those that still wait for a consumer.
+        self._lifecycle.record.errors.update(self._lifecycle.preview.doubtful)
         teardowns.decide()
         assert claims is not None
-        self.refused = {name: claims.is_owned_elsewhere(name) for name, each in claims.requests.items() if each.error}
+        refused = (name for name, request in claims.requests.items() if request.error)
+        self.refused = {name: claims.is_owned_elsewhere(name) for name in refused if self._may_release(name)}
+
+    def _may_release(self, name: str) -> bool:
+        """A claim such as `db/pr-7` is refused if `dev` renders it too, but the resource is still the preview's."""
+        if self._request.allow_incomplete or name not in self._corrected:
+            return True
+        return not adds_own_claim(self._corrected[name], self._ledger.recorded[name])
 
     def _with_request(self, ledger: Ledger, name: str) -> DesiredUnit:
         observed = ledger.observed_of(name)

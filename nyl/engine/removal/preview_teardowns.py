@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import CommandLine, Sentence, preview_command
 from nyl.core.structs import replace
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.prepare.content import rooted
@@ -22,6 +23,7 @@ from nyl.engine.rules.previews import (
     Version,
     lacks_own_name,
     may_be_foreign,
+    may_be_own,
     may_have_owner,
     owner_of,
     versions_to_tear_down,
@@ -49,6 +51,10 @@ class PreviewTeardowns(Struct, dict=True):
     executor: UnitExecutor
     corrected: Mapping[str, DesiredUnit] = {}
     """The documents that replace the recorded ones. They are not stored, because they may be wrong too."""
+    complete_removal: CommandLine | None = None
+    """The command of a removal that must leave no resources behind. Other runs release a `doubtful` unit."""
+    doubtful: dict[str, NylError] = {}
+    """The Commands that keep the preview, because their resources may be either its own or another environment's."""
     _observed: dict[str, ObservedUnit | None] = {}
     _teardowns: dict[str, list[_Loaded]] = {}
     _leftovers: dict[str, list[str]] = {}
@@ -58,11 +64,16 @@ class PreviewTeardowns(Struct, dict=True):
         self._observed[document.unit.name] = observed
         if document.unit.kind != SCRIPT_KIND:
             return False
+        if "claims" in self.corrected.get(document.unit.name, document).spec:
+            return False
         versions = (document, *attempts_of(document, observed).versions)
         try:
             reasons = [self._reason_to_skip(version, document) for version in versions]
         except NylError:
             return False  # `read` reports the missing commit
+        if reasons[0] and (error := self._doubt_error(document, reasons[0])):
+            self.doubtful[document.unit.name] = error
+            return False
         # A release would leave behind the resources of any version that is the preview's own.
         if not all(reasons):
             return False
@@ -99,11 +110,11 @@ class PreviewTeardowns(Struct, dict=True):
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
         teardowns = self._teardowns[name]
         leftovers = self._leftovers.get(name, [])
-        failures = list[Failed]()
+        failure: Failed | None = None
         for teardown in teardowns:
             version = teardown.recorded.document
             outcome = self.executor.tear_down(teardown.recorded, version, receipt, order, allowed)
-            if len(teardowns) == 1 and not leftovers:
+            if len(teardowns) == 1 and teardown.must_succeed and not leftovers:
                 return outcome
             # An uncertain or unfinished teardown must not be reported as a removal.
             if not isinstance(outcome, Failed | Removed):
@@ -113,15 +124,15 @@ class PreviewTeardowns(Struct, dict=True):
             problem = f"the teardown of commit {version.source_commit[:12]} failed"
             if teardown.must_succeed:
                 message = f"{problem}, so its resources may remain: {outcome.message}"
-                failures.append(replace(outcome, message=message, started=True))
+                failure = replace(outcome, message=message, started=True)
             else:
                 leftovers.append(f"{problem}: {outcome.message}")
-        if failures:
-            return replace(failures[0], message="; ".join(failure.message for failure in failures))
-        return Removed(incomplete="; ".join(leftovers))
+        return failure or Removed(incomplete="; ".join(leftovers))
 
     def _versions(self, document: DesiredUnit) -> list[Version]:
         name = document.unit.name
+        if name in self.doubtful:
+            raise self.doubtful[name]
         unit = Deployed(document, self._observed[name])
         if name in self.corrected:
             self._note_skipped_execution(unit, self.corrected[name])
@@ -136,6 +147,27 @@ class PreviewTeardowns(Struct, dict=True):
                 versions.append(version)
         return versions
 
+    def _doubt_error(self, document: DesiredUnit, reason: str) -> NylError | None:
+        """Return the error that keeps the preview, if skipping a teardown may leave its own resources behind."""
+        if self.complete_removal is None:
+            return None
+        if not may_be_own(self._teardown_of(document, document, follows_imports=True)):
+            return None
+        unit = document.unit
+        message = (
+            f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}. It has no `claims`, and its "
+            "scripts mention a variable that may give the preview its own resources."
+        )
+        fix = Sentence(
+            "if the preview has its own resources, list them in `spec.claims` using `{{ environment.metadata.name }}`, "
+            "commit, and run ",
+            preview_command("down", unit.environment).with_options(source="HEAD"),
+            "; if they are shared, run ",
+            # It keeps --source, without which the units that have claims only there would be released too.
+            self.complete_removal.with_options(allow_incomplete=True),
+        )
+        return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
+
     def _note_skipped_execution(self, unit: Deployed, corrected: DesiredUnit) -> None:
         covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
         self._leftovers[corrected.unit.name] = [
@@ -146,6 +178,9 @@ class PreviewTeardowns(Struct, dict=True):
 
     def _reason_to_skip(self, version: DesiredUnit, document: DesiredUnit) -> str | None:
         """Return why the teardown of one of a Command's versions may delete another environment's resources."""
+        # `ClaimGuard` checks claims. They count even if the declared environment has yet to record its own.
+        if "claims" in version.spec:
+            return None
         teardown = self._teardown_of(version, document)
         # Closing a pull request must not delete a resource of a declared environment.
         if may_have_owner(teardown):
@@ -157,9 +192,9 @@ class PreviewTeardowns(Struct, dict=True):
             return "it does not mention the preview's name"
         return None
 
-    def _teardown_of(self, version: DesiredUnit, document: DesiredUnit) -> Teardown:
+    def _teardown_of(self, version: DesiredUnit, document: DesiredUnit, *, follows_imports: bool = False) -> Teardown:
         unit = Deployed(replace(version, unit=document.unit), self._observed[document.unit.name])
-        files = self._named_files(version)
+        files = self._named_files(version, follows_imports=follows_imports)
         return Teardown(unit, files.command_lines, files.step_lines)
 
     def _has_other_files(self, document: DesiredUnit, execution: DesiredUnit) -> bool:
@@ -169,11 +204,12 @@ class PreviewTeardowns(Struct, dict=True):
         recorded, _ = self.executor.recorded.project_directory(document)
         return files.has_step_files and bool(files.changes_since(recorded).changed)
 
-    def _named_files(self, version: DesiredUnit) -> NamedFiles:
+    def _named_files(self, version: DesiredUnit, *, follows_imports: bool = False) -> NamedFiles:
+        """Imports are left out by default: a variable there may be only a tag, and must not permit a deletion."""
         spec = {field: value for field, value in version.resolved_spec.items() if field != "verify"}
         tree, project = self.executor.recorded.project_directory(version)
         declared = [rooted(project, file.path) for file in version.inputs.files if not file.unused]
-        return NamedFiles(spec, tree, project, declared)
+        return NamedFiles(spec, tree, project, declared, follows_imports)
 
     def _load(self, version: DesiredUnit, document: DesiredUnit) -> RecordedUnit:
         """Load a version with the unit's current identity and deletion. Raises NylError."""
@@ -184,8 +220,8 @@ class PreviewTeardowns(Struct, dict=True):
         return found
 
     def _check_readable(self, document: DesiredUnit) -> None:
-        """Raise an unreadable state's error, unless the preview's name shows that the resources are its own."""
-        if not lacks_own_name(self._teardown_of(document, document)):
+        """Raise an unreadable state's error, unless claims or its name tie the resources to the preview."""
+        if "claims" in document.spec or not lacks_own_name(self._teardown_of(document, document)):
             return
         for name, state in self._declared_states.items():
             if isinstance(state, NylError):

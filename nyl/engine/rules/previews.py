@@ -1,11 +1,13 @@
 """Decide which teardowns delete the resources of a preview's Command, and only those.
 
 No operator cleans up after a preview, so its failed executions are torn down too. Its branch is unreviewed, so a
-Command may also turn out to manage the resources of a declared environment.
+Command may also turn out to manage the resources of a declared environment. Its `claims` settle that. Only a
+Command without claims is judged by the text of its steps.
 """
 
 import re
 from collections.abc import Callable, Iterable
+from fnmatch import fnmatchcase
 
 from msgspec import Struct
 
@@ -13,8 +15,9 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.rules.attempts import attempts_of, may_exist, teardown_inputs
 from nyl.engine.rules.twins import both_steps_read, have_claims, teardown_reads, teardown_text
-from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.project.units import SCRIPT_KIND, RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
+from nyl.units.commands.steps import arguments, teardown_step
 
 
 class Version(Struct, frozen=True):
@@ -72,25 +75,17 @@ class Teardown(Struct, frozen=True):
 def versions_to_tear_down(unit: Deployed, has_other_files: Callable[[DesiredUnit], bool]) -> list[Version]:
     """Return a Command's recorded document and its failed executions, in the order of their teardowns.
 
-    The last execution comes first if it has its own teardown step or claims, which usually extend the recorded ones.
-    The others follow the recorded teardown and may fail, because they often delete the same resources again.
+    The failed executions follow the recorded teardown, newest first. Their teardowns may fail, because their scripts
+    may be broken, and because they often delete the same resources again.
     """
     document = unit.document
-    executions = attempts_of(document, unit.observed).versions
-    first = list[Version]()
-    later = list[Version]()
-    for execution in reversed(executions):
+    versions = [Version(document)] if "teardown" in document.spec else []
+    for execution in reversed(attempts_of(document, unit.observed).versions):
         if "teardown" not in execution.spec:
             continue
-        has_own_step = execution.spec["teardown"] != document.spec.get("teardown") or has_other_files(execution)
-        has_own_inputs = teardown_inputs(execution.resolved_spec) != teardown_inputs(document.resolved_spec)
-        has_own_resources = has_own_step or (has_own_inputs and _claims_more(execution, document))
-        if has_own_resources and execution is executions[-1]:
-            first.append(Version(execution))
-        elif has_own_step or (has_own_inputs and not _has_same_claims(execution, document)):
-            later.append(Version(execution, must_succeed=False))
-    recorded = [Version(document)] if "teardown" in document.spec else []
-    return [*first, *recorded, *later]
+        if _may_declare_other_resources(execution, document) or has_other_files(execution):
+            versions.append(Version(execution, must_succeed=False))
+    return versions
 
 
 def replaced_teardown_warning(before: Deployed, unit: RenderedUnit) -> Diagnostic | None:
@@ -131,6 +126,28 @@ def owner_of(teardown: Teardown, declared: Iterable[Deployed]) -> UnitAddress | 
     return next((other.address for other in declared if _deletes_resources_of(other, teardown)), None)
 
 
+def may_be_own(teardown: Teardown) -> bool:
+    """Return whether a Command that looks shared mentions a variable that may differ in a preview.
+
+    The variable may be only a tag or a credential, so this is a reason to ask, and never a reason to delete.
+    """
+    spec = teardown.unit.document.resolved_spec
+    if "teardown" not in spec:
+        return False
+    env = spec.get("env") or {}
+    patterns = ("NYL_ENVIRONMENT", *env.get("passthrough", ()), *env.get("optional", ()))
+    lines = (*arguments(spec["command"]), *teardown_step(spec)[0], *teardown.command_lines, *teardown.teardown_lines)
+    words = {word for line in lines for word in re.findall(r"\w+", line)}
+    return any(fnmatchcase(word, pattern) for word in words for pattern in patterns)
+
+
+def adds_own_claim(corrected: DesiredUnit, recorded: DesiredUnit) -> bool:
+    """Return whether --source gives a Command its first claims, and one of them contains the preview's name."""
+    if recorded.unit.kind != SCRIPT_KIND or "claims" in recorded.spec:
+        return False
+    return any(_has_name(claim, recorded.unit.environment) for claim in corrected.spec.get("claims", ()))
+
+
 def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
     """Return whether a failed push changed the teardown to one that nothing ties to the preview.
 
@@ -138,7 +155,7 @@ def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
     """
     document = failed.unit.document
     is_changed = teardown_inputs(document.resolved_spec) != teardown_inputs(recorded.resolved_spec)
-    return is_changed and "claims" not in document.spec and lacks_own_name(failed)
+    return is_changed and lacks_own_name(failed)
 
 
 def selects_by_environment(spec: Data, other: Data) -> bool:
@@ -159,10 +176,13 @@ def lacks_own_name(teardown: Teardown) -> bool:
     carried = {**variables, "NYL_INPUTS": spec.get("values"), "NYL_RECEIPT": teardown.unit.outputs}
     read = [value for variable, value in carried.items() if teardown.reads(variable)]
     received = f"{teardown_text({'teardown': spec.get('teardown')})} {read}"
+    return not (_has_name(received, document.unit.environment) or teardown.reads("NYL_ENVIRONMENT"))
+
+
+def _has_name(text: str, preview: str) -> bool:
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
-    name = r"[\W_]?".join(map(re.escape, document.unit.environment.split("-")))
-    has_name = re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", received, re.IGNORECASE)
-    return not (has_name or teardown.reads("NYL_ENVIRONMENT"))
+    name = r"[\W_]?".join(map(re.escape, preview.split("-")))
+    return re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", text, re.IGNORECASE) is not None
 
 
 def _deletes_resources_of(other: Deployed, teardown: Teardown) -> bool:
@@ -170,7 +190,7 @@ def _deletes_resources_of(other: Deployed, teardown: Teardown) -> bool:
     # Only an equal teardown is known to name the same resources.
     if teardown_inputs(own.resolved_spec) != teardown_inputs(other.document.resolved_spec):
         return False
-    if have_claims(own.spec, other.document.spec) or selects_by_environment(own.spec, other.document.spec):
+    if selects_by_environment(own.spec, other.document.spec):
         return False
     outputs = teardown.unit.outputs
     # Equal outputs identify the same resources, whatever else the teardown reads.
@@ -189,6 +209,13 @@ def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
     if own.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):
         return True
     return bool(teardown.unit.outputs) and teardown.reads("NYL_RECEIPT")
+
+
+def _may_declare_other_resources(execution: DesiredUnit, recorded: DesiredUnit) -> bool:
+    if execution.spec["teardown"] != recorded.spec.get("teardown") or _claims_more(execution, recorded):
+        return True
+    has_other_inputs = teardown_inputs(execution.resolved_spec) != teardown_inputs(recorded.resolved_spec)
+    return has_other_inputs and not _has_same_claims(execution, recorded)
 
 
 def _claims_more(one: DesiredUnit, other: DesiredUnit) -> bool:

@@ -118,7 +118,8 @@ def build_templates(found: Iterable[tuple[_Document, Location]]) -> dict[str, En
         spec = dict(document["spec"])
         name = metadata["name"]
         ttl = parse_duration(spec.pop("ttl"))
-        result[name] = EnvironmentTemplate(name, metadata.get("labels", {}), spec, ttl, location)
+        requires_claims = spec.pop("requireClaims", False)
+        result[name] = EnvironmentTemplate(name, metadata.get("labels", {}), spec, ttl, location, requires_claims)
     return result
 
 

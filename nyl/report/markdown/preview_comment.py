@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterator, Mapping
 from urllib.parse import quote
 
 from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
 from nyl.core.masking import MASK, mask_urls
 from nyl.engine.model.results import AttestationStatus
@@ -43,10 +45,7 @@ def deployment_comment(
 def removal_comment(name: str, report: Document, result: str, *, has_expired: bool) -> str:
     """Describe the result of `nyl preview down`, or one preview's part of `nyl preview prune`, above `result`."""
     if report["exit"] != 0:
-        # A removal makes the preview expire before its first teardown, but other errors may occur earlier.
-        is_due = has_expired or report["exit"] in (Exit.FAILED, Exit.UNCERTAIN)
-        retry = f"The hourly job retries the removal{'' if is_due else ' once the preview has expired'}."
-        blocks = [f"### Preview {code(name)} could not be removed", retry]
+        blocks = [f"### Preview {code(name)} could not be removed", _next_step(report, has_expired=has_expired)]
     elif not report["preview"]["removed"]:
         blocks = [f"### Preview {code(name)} does not exist"]
     elif has_expired:
@@ -54,6 +53,16 @@ def removal_comment(name: str, report: Document, result: str, *, has_expired: bo
     else:
         blocks = [f"### Preview {code(name)} was removed"]
     return joined([*blocks, result])
+
+
+def _next_step(report: Document, *, has_expired: bool) -> str:
+    errors = {each["code"] for each in report["diagnostics"] if each["severity"] == Severity.ERROR}
+    if Code.TEARDOWN_INCOMPLETE.value in errors:
+        return "The preview was kept, because it may still have resources. The hourly job fails until you remove it."
+    # A removal makes the preview expire before its first teardown, but other errors may occur earlier.
+    if has_expired or report["exit"] in (Exit.FAILED, Exit.UNCERTAIN):
+        return "The hourly job retries the removal."
+    return "The hourly job retries the removal once the preview has expired."
 
 
 def _outcome(report: Document) -> str:

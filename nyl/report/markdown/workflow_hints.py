@@ -117,7 +117,8 @@ class _Hints:
         if not isinstance(part, CommandLine):
             return None
         if part.name == "preview down" and self.is_teardown:
-            return f"{part} or the `nyl-preview` workflow"
+            needs_terminal = part.has("source") or part.has("allow-incomplete")
+            return f"{part} in a terminal" if needs_terminal else f"{part} or the `nyl-preview` workflow"
         if part.name != "preview up":
             return None
         if part.has("approve"):

@@ -6,6 +6,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
 from nyl.engine.removal.preview_teardowns import PreviewTeardowns
 from nyl.state.model.documents import Attempts, InputFile, InputRecord
@@ -14,6 +15,7 @@ from tests.engine.builders import VANISHES, desired, observed, receipt, snapshot
 from tests.engine.rules.tables import table, with_identity, with_spec
 from tests.units.commands.test_named_files import tree
 
+DOWN = preview_command("down", "pr-7")
 MISSING = NylError(Code.SOURCE_MISSING, "The commit was not found.", "")
 UNREADABLE = NylError(Code.REMOTE_UNAVAILABLE, "No access.", "")
 
@@ -61,9 +63,9 @@ class Executor:
         return self._outcomes.get(document.source_commit, Removed())
 
 
-def remove(executor, document, corrected=None):
+def remove(executor, document, corrected=None, removal=DOWN):
     """Return the outcome of a unit's teardowns, `released`, or the code of the error that prevents them."""
-    teardowns = PreviewTeardowns(executor, {"db": corrected} if corrected else {})
+    teardowns = PreviewTeardowns(executor, {"db": corrected} if corrected else {}, removal)
     if teardowns.is_shared(document, None):
         return "released"
     unit = teardowns.read([document])["db"]
@@ -97,6 +99,15 @@ STACK = with_identity(version("a", "dropdb shop", version("b", "dropdb pr-7-b"))
         "dev is unreadable": (SHARED, UNREADABLE, Code.RESOURCE_CLAIMED, "", 0),
         "dev is unreadable, but it has its name": (version("a"), UNREADABLE, Removed(), "a", 0),
         "another kind while dev is unreadable": (STACK, UNREADABLE, Removed(), "a", 0),
+        "claims": (version("a", "dropdb shop", claims=["x"]), in_dev(), Removed(), "a", 0),
+        "claims need no other state": (version("a", "dropdb shop", claims=["x"]), UNREADABLE, Removed(), "a", 0),
+        "a failed push has claims": (
+            version("a", "dropdb pr-7", version("b", "rm x", claims=["x"])),
+            in_dev(),
+            Removed(),
+            "a b",
+            0,
+        ),
         "its commit is lost": (version("lost"), in_dev(), Code.SOURCE_MISSING, "", 0),
         "the commit of another kind is lost": (
             replace(STACK, source_commit="lost"),
@@ -118,16 +129,30 @@ def test_a_teardown_with_the_previews_name_reads_no_other_state():
     assert executor.fetches == 0
 
 
+@table(
+    "corrected, removal, outcome, ran",
+    {
+        "a removal": (None, DOWN, Code.TEARDOWN_INCOMPLETE, []),
+        "resources may remain": (None, None, "released", []),
+        "a correction without claims": (version("fix"), DOWN, Code.TEARDOWN_INCOMPLETE, []),
+        "a correction with claims": (version("fix", claims=["x"]), DOWN, Removed(), ["fix"]),
+    },
+)
+def test_a_variable_in_an_import_keeps_the_preview_and_only_claims_permit_a_teardown(corrected, removal, outcome, ran):
+    files = {"db.js": 'require("./config")', "config.js": "process.env.NYL_ENVIRONMENT"}
+    executor = Executor(in_dev("node db.js down"), files={"a": files})
+    assert (remove(executor, version("a", "node db.js down"), corrected, removal), executor.ran) == (outcome, ran)
+
+
 def broken(message):
     return Failed(FailureCategory.EXECUTION, False, message)
 
 
-def remains(*commits):
-    return broken(
-        "; ".join(f"the teardown of commit {each} failed, so its resources may remain: no" for each in commits)
-    )
-
-
+REMAINS = broken("the teardown of commit a failed, so its resources may remain: no")
+FIRST_TEARDOWN = replace(
+    with_identity(desired(), environment="pr-7"), attempts=Attempts(True, versions=(version("c"),))
+)
+INCOMPLETE = Removed("the teardown of commit c failed: no")
 THREE = version("a", "dropdb pr-7", version("b", "dropdb pr-7-b"), version("c", "dropdb pr-7-c"))
 
 
@@ -135,10 +160,11 @@ THREE = version("a", "dropdb pr-7", version("b", "dropdb pr-7-b"), version("c", 
     "document, outcomes, expected, ran",
     {
         "the only one fails": (version("a"), {"a": broken("no")}, broken("no"), "a"),
-        "all succeed": (THREE, {}, Removed(), "c a b"),
-        "two fail": (THREE, {"c": broken("no"), "a": broken("no")}, remains("c", "a"), "c a b"),
-        "an older push fails": (THREE, {"b": broken("no")}, Removed("the teardown of commit b failed: no"), "c a b"),
-        "one is uncertain": (THREE, {"c": VANISHES}, VANISHES, "c"),
+        "all succeed": (THREE, {}, Removed(), "a c b"),
+        "the recorded one fails": (THREE, {"c": broken("no"), "a": broken("no")}, REMAINS, "a c b"),
+        "the last push fails": (THREE, {"c": broken("no")}, INCOMPLETE, "a c b"),
+        "the push that added the step fails": (FIRST_TEARDOWN, {"c": broken("no")}, INCOMPLETE, "c"),
+        "one is uncertain": (THREE, {"c": VANISHES}, VANISHES, "a c"),
     },
 )
 def test_the_other_teardowns_run_after_one_has_failed(document, outcomes, expected, ran):
@@ -155,7 +181,7 @@ def test_a_correction_replaces_all_teardowns_and_reports_those_that_it_may_not_c
 @table(
     "before, after, ran",
     {
-        "changed": ({"down.sh": "rm a"}, {"down.sh": "rm b"}, "b a"),
+        "changed": ({"down.sh": "rm a"}, {"down.sh": "rm b"}, "a b"),
         "unchanged": ({"down.sh": "rm a"}, {"down.sh": "rm a"}, "a"),
         "deleted": ({"down.sh": "rm a"}, {}, "a"),
         "only the verify step changed": ({"down.sh": "", "check.sh": "a"}, {"down.sh": "", "check.sh": "b"}, "a"),

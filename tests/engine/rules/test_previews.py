@@ -4,7 +4,9 @@ from nyl.core.structs import replace
 from nyl.engine.rules.previews import (
     Deployed,
     Teardown,
+    adds_own_claim,
     may_be_foreign,
+    may_be_own,
     may_have_owner,
     owner_of,
     versions_to_tear_down,
@@ -37,7 +39,6 @@ def teardown(command_lines=(), teardown_lines=(), **unit):
         "equal": (teardown(), {}, True),
         "another teardown": (teardown(teardown="dropdb other"), {}, False),
         "another directory": (teardown(workingDir="preview"), {}, False),
-        "claims": (teardown(claims=["a"]), {"claims": ["b"]}, False),
         "both files read the environment": (teardown(ENVIRONMENT, ENVIRONMENT), {}, False),
         "only the command reads it": (teardown(ENVIRONMENT), {}, True),
         "only the teardown reads it": (teardown((), ENVIRONMENT), {}, True),
@@ -81,7 +82,6 @@ def test_a_declared_command_owns_the_resources_of_an_equal_teardown(own, declare
         "with the name in a file": (teardown((), ENVIRONMENT, teardown="./down.sh"), False),
         "with the name in an output": (teardown((), RECEIPT, teardown="./down.sh", outputs={"id": "pr-7"}), False),
         "with an output that is not read": (teardown(teardown="./down.sh", outputs={"id": "pr-7"}), True),
-        "with claims": (teardown(teardown="dropdb other", claims=["other"]), False),
     },
 )
 def test_a_failed_push_needs_the_name_of_the_preview_to_change_a_teardown(failed, expected):
@@ -102,6 +102,36 @@ def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(o
     assert may_have_owner(own) is expected
 
 
+@table(
+    "skipped, expected",
+    {
+        "no variable": (teardown(), False),
+        "the environment in the command": (teardown(command="createdb $NYL_ENVIRONMENT"), True),
+        "the environment in a pipe": (teardown(teardown={"command": "echo DROP $NYL_ENVIRONMENT | psql"}), True),
+        "the environment in the command's files": (teardown(ENVIRONMENT), True),
+        "the environment in the teardown's files": (teardown((), ENVIRONMENT), True),
+        "a passed variable": (teardown(teardown="dropdb $DB", env={"passthrough": ["DB"]}), True),
+        "an optional pattern": (teardown(teardown="printenv\tCI_DB", env={"optional": ["CI_*"]}), True),
+        "a variable that is not passed": (teardown(teardown="dropdb $DB_NAME", env={"passthrough": ["DB"]}), False),
+        "no teardown": (Teardown(Deployed(desired(), None), ENVIRONMENT), False),
+    },
+)
+def test_a_variable_may_give_a_preview_its_own_resources(skipped, expected):
+    assert may_be_own(skipped) is expected
+
+
+@table(
+    "recorded, claims, expected",
+    {
+        "the preview's name": ({}, ["shared", "db/pr_7"], True),
+        "a fixed name": ({}, ["shared"], False),
+        "recorded claims": ({"claims": ["db/pr-7"]}, ["db/pr-7"], False),
+    },
+)
+def test_a_correction_can_claim_the_previews_own_resource(recorded, claims, expected):
+    assert adds_own_claim(deployed("pr-7", claims=claims).document, deployed("pr-7", **recorded).document) is expected
+
+
 def test_a_unit_without_a_receipt_has_no_outputs():
     assert Deployed(desired(), None).outputs == Deployed(desired(), observed()).outputs == {}
 
@@ -118,17 +148,17 @@ A, B, AB = {"claims": ["a"]}, {"claims": ["b"]}, {"claims": ["a", "b"]}
         "no failure": (DROP, [], "recorded"),
         "no teardown": ({}, [{}], ""),
         "the same teardown": (DROP, [DROP], "recorded"),
-        "the same teardown with more claims": (DROP | A, [DROP | AB], "recorded"),
-        "a first teardown": ({}, [DROP], "1"),
-        "another step": (DROP, [OTHER_STEP], "1 recorded"),
+        "the same teardown with more claims": (DROP | A, [DROP | AB], "recorded 1?"),
+        "a first teardown": ({}, [DROP], "1?"),
+        "another step": (DROP, [OTHER_STEP], "recorded 1?"),
         "another step with the same claims": (DROP | A, [OTHER_STEP | A, DROP | A], "recorded 1?"),
-        "other files": (DROP, [DROP | {"edited": True}], "1 recorded"),
+        "other files": (DROP, [DROP | {"edited": True}], "recorded 1?"),
         "other values": (DROP, [OTHER_VALUES], "recorded 1?"),
         "other values with the same claims": (DROP | A, [OTHER_VALUES | A], "recorded"),
-        "other values with more claims": (DROP | A, [OTHER_VALUES | AB], "1 recorded"),
-        "other values with other claims": (DROP | A, [OTHER_VALUES | B], "1 recorded"),
+        "other values with more claims": (DROP | A, [OTHER_VALUES | AB], "recorded 1?"),
+        "other values with other claims": (DROP | A, [OTHER_VALUES | B], "recorded 1?"),
         "other values with fewer claims": (DROP | AB, [OTHER_VALUES | A], "recorded 1?"),
-        "several failures": (DROP, [OTHER_STEP, OTHER_VALUES, {"teardown": "last"}], "3 recorded 2? 1?"),
+        "several failures": (DROP, [OTHER_STEP, OTHER_VALUES, {"teardown": "last"}], "recorded 3? 2? 1?"),
     },
 )
 def test_failed_executions_are_torn_down_if_they_may_have_other_resources(recorded, failed, order):

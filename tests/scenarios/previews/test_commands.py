@@ -50,24 +50,12 @@ def test_a_unit_that_leaves_after_a_failed_push_runs_both_versions_of_its_teardo
     assert resources(project) == []
 
 
-def test_a_removal_fails_and_names_the_commit_if_the_last_push_cannot_be_torn_down(project):
+def test_a_removal_warns_and_names_the_commit_if_a_failed_push_cannot_be_torn_down(project):
     push(project, f"touch {WEB}", f"rm -f {WEB}")
-    commit = push(project, f"touch {QUEUE}; false", f"test -e ../fixed; rm {QUEUE}", exits=3).json["preview"]["commit"]
-    (problem,) = down(project, exits=3).diagnostics
-    assert f"commit {commit[:12]} failed, so its resources may remain" in problem["message"]
-    assert resources(project) == ["pr-7.queue"]
-    (project.tmp / "fixed").touch()
-    down(project)
-    assert resources(project) == []
-
-
-def test_a_removal_fails_if_it_cannot_delete_a_claim_that_the_last_push_added(project):
-    teardown = 'test -z "$STUCK"; rm -f $FILES'
-    push(project, "touch $FILES", teardown, env={"values": {"FILES": WEB}}, claims=[WEB])
-    env = {"values": {"FILES": f"{WEB} {QUEUE}", "STUCK": "yes"}}
-    push(project, "touch $FILES; false", teardown, env=env, claims=[WEB, QUEUE], exits=3)
-    down(project, exits=3)
-    assert resources(project) == ["pr-7.queue"]
+    commit = push(project, f"touch {QUEUE}; false", f"false {QUEUE}", exits=3).json["preview"]["commit"]
+    (warning,) = down(project).diagnostics
+    assert f"the teardown of commit {commit[:12]} failed" in warning["message"]
+    assert (resources(project), preview_refs(project)) == (["pr-7.queue"], [])
 
 
 def test_a_teardown_that_cannot_run_twice_still_removes_a_preview_after_a_failed_version_bump(project):
@@ -123,12 +111,9 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     assert resources(project) == ["zone"]
 
 
-@pytest.mark.parametrize(
-    ("create", "teardown", "exits"),
-    [("mkdir -p db", "rmdir db", 0), ("mkdir db", "rmdir db", 3), ("mkdir db", "rmdir db > $NYL_ENVIRONMENT.log", 3)],
-)
-def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, teardown, exits):
-    unit(project, create, teardown, name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
+@pytest.mark.parametrize(("create", "exits"), [("mkdir -p db", 0), ("mkdir db", 3)])
+def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, exits):
+    unit(project, create, "rmdir db", name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
     up(project, exits=exits)
     assert down(project).verdicts("pr-7") == {"db": "released"}
     assert resources(project) == ["db"]

@@ -1,0 +1,159 @@
+"""A Command that both `dev` and a template select. Files in `cloud` represent its resources."""
+
+import re
+import shlex
+
+import pytest
+
+from tests.support.tools import tool
+from tests.support.worlds.declarations import resource
+from tests.support.worlds.previews import NAME, PREVIEWED, down, preview_refs, prune, template, up
+
+CLAIMS = [f"db/{NAME}"]
+BUCKET = {"command": "touch ~/cloud/bucket", "teardown": "rm ~/cloud/bucket"}
+TAGGED = BUCKET | {"command": "echo $NYL_ENVIRONMENT > ~/cloud/bucket"}
+PIPED = {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": 'echo "rm ~/cloud/$NYL_ENVIRONMENT;" | sh'}
+NODE = {"command": ["node", "up.js"], "teardown": ["node", "down.js"], "files": ["up.js"]}
+FILES = {
+    "app.py": "import os\nprint(os.environ['NYL_ENVIRONMENT'])",
+    "config.js": "exports.file = process.env.HOME + '/cloud/' + process.env.NYL_ENVIRONMENT",
+    "up.js": 'require("fs").writeFileSync(require("./config").file, "")',
+    "down.js": 'require("fs").unlinkSync(require("./config").file)',
+    "up.sh": """touch ~/cloud/$NYL_ENVIRONMENT; echo '{"port": 5432}' > $NYL_OUTPUTS""",
+    "down.sh": "rm ~/cloud/$NYL_ENVIRONMENT",
+}
+OWN = {
+    "a tool loads the file": {"command": "sh ~/cdk touch", "teardown": "sh ~/cdk rm", "files": ["app.py"]},
+    "a piped statement": PIPED,
+    "a CI variable": {"command": "touch ~/cloud/$DB", "teardown": "rm ~/cloud/$DB", "env": {"passthrough": ["DB"]}},
+    "a constant output": {"command": "sh up.sh", "teardown": "sh down.sh", "outputs": {"port": {"type": "integer"}}},
+    "an import": NODE,
+}
+
+
+@pytest.fixture
+def project(world):
+    (world.tmp / "home/cloud").mkdir()
+    (world.tmp / "home/cdk").write_text("$1 ~/cloud/$(python3 app.py)")
+    for path, text in FILES.items():
+        world.write(path, text)
+    return template(world.environment(values={"size": "large"}), values={"size": "small"})
+
+
+def declare(world, spec, name="db", labels=PREVIEWED, **more):
+    if spec is NODE:
+        tool("node", "install Node.js")
+    return world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "Command", name, spec | more, labels))
+
+
+def deploy(world):
+    world.initialise().reconcile(environ={"DB": "dev"})
+    world.environ["DB"] = "pr-7"
+    up(world)
+
+
+def resources(world):
+    return sorted(file.name for file in (world.tmp / "home/cloud").iterdir())
+
+
+def fixes(run):
+    """Return the arguments of the two commands that a kept preview offers."""
+    fix = next(each["fix"] for each in run.diagnostics if each["code"] == "NYL-TEARDOWN-INCOMPLETE")
+    return [shlex.split(line) for line in re.findall(r"`nyl (.*?)`", fix)]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"env": {"values": {"SIZE": "{{ values.size }}"}}},
+        {"env": {"values": {"STAGE": NAME}}},
+        {"values": {"version": 2}},
+        {"teardown": "rm -f ~/cloud/bucket"},
+    ],
+)
+def test_a_bucket_with_a_fixed_name_is_rejected_if_claims_are_required_and_otherwise_gets_a_warning(project, change):
+    declare(project, BUCKET | change).commit()
+    (warning,) = up(project).diagnostics
+    assert "deletes the resources of dev" in warning["message"]
+    assert "requireClaims: true" in warning["fix"]
+    template(project, requireClaims=True, values={"size": "small"}).commit()
+    assert up(project, "pr-8", exits=1).codes == project.report("validate", exits=1).codes == {"NYL-PREVIEW-INVALID"}
+    assert preview_refs(project) == ["refs/nyl-previews/pr-7"]
+
+
+def test_required_claims_accept_only_separate_resources_and_commands_without_a_teardown(project):
+    declare(template(project, requireClaims=True), BUCKET, "bucket", claims=["bucket"]).commit()
+    assert up(project, exits=1).codes == {"NYL-RESOURCE-CLAIMED"}
+    declare(project, BUCKET, "bucket", labels={})
+    declare(project, {"command": "true"}, "test")
+    deploy(declare(project, PIPED, claims=CLAIMS))
+    down(project)
+    assert resources(project) == ["bucket", "dev"]
+
+
+@pytest.mark.parametrize("form", OWN)
+def test_a_preview_that_may_have_its_own_resource_is_kept_until_claims_are_added(project, form):
+    deploy(declare(project, OWN[form]))
+    with_claims, _ = fixes(down(project, exits=2))
+    assert resources(project) == ["dev", "pr-7"]
+    declare(project, OWN[form], claims=CLAIMS).commit(push=False)
+    project.nyl(*with_claims)
+    assert (resources(project), preview_refs(project)) == (["dev"], [])
+
+
+def test_claims_of_an_update_count_before_dev_has_recorded_any(project):
+    deploy(declare(project, PIPED))
+    down(project, exits=2)
+    declare(project, PIPED, claims=CLAIMS).commit(branch="feature")
+    assert up(project).codes == down(project).codes == set()
+    assert resources(project) == ["dev"]
+
+
+def test_a_shared_resource_that_is_tagged_with_the_name_survives_prune_and_the_second_fix(project):
+    deploy(declare(project, TAGGED))
+    _, if_shared = fixes(down(project, exits=2))
+    assert prune(project, exits=2) == {"pr-7": False}
+    assert "Preview pr-7 was not removed." in project.nyl("preview", "prune", exits=2).stdout
+    project.nyl(*if_shared)
+    assert (resources(project), preview_refs(project)) == (["bucket"], [])
+
+
+def test_both_fixes_combine_if_a_shared_unit_depends_on_one_of_the_previews_own(project):
+    deploy(declare(declare(project, PIPED), TAGGED, "bucket", dependsOn=["db"]))
+    kept = down(project, exits=2)
+    assert {each["unit"] for each in kept.diagnostics if "--source" in each["fix"]} == {"bucket", "db"}
+    declare(project, PIPED, claims=CLAIMS).commit()
+    _, if_shared = fixes(project.report(*fixes(kept)[0], exits=2))
+    project.nyl(*if_shared)
+    assert (resources(project), preview_refs(project)) == (["bucket", "dev"], [])
+
+
+@pytest.mark.parametrize(("spec", "claim", "exits"), [(TAGGED, "bucket", 0), (PIPED, "db/pr-7", 1)])
+def test_an_added_claim_that_dev_declares_too_deletes_nothing(project, spec, claim, exits):
+    deploy(declare(project, spec))
+    before = resources(project)
+    declare(project, spec, claims=[claim]).commit()
+    down(project, "pr-7", "--source", "HEAD", exits=exits)
+    assert (resources(project), bool(preview_refs(project))) == (before, exits != 0)
+
+
+@pytest.mark.parametrize(("broken", "claims"), [("syntax error", {}), ("\tfalse", {"claims": CLAIMS})])
+def test_a_push_that_breaks_the_makefile_does_not_block_the_removal(project, broken, claims):
+    tool("make", "install make")
+    makefile = "down:\n\trm ~/cloud/$(NYL_ENVIRONMENT)\nup:\n\ttouch ~/cloud/$(NYL_ENVIRONMENT)\n"
+    spec = {"command": "make up", "teardown": "make down", "files": ["Makefile"]}
+    deploy(declare(project.write("Makefile", makefile), spec, **claims))
+    project.write("Makefile", f"{makefile}{broken}\n").commit(branch="feature")
+    up(project, exits=3)
+    assert down(project).codes == {"NYL-TEARDOWN-INCOMPLETE"}
+    assert (resources(project), preview_refs(project)) == (["dev"], [])
+
+
+def test_a_teardown_deletes_the_deployed_resource_after_an_imported_name_has_changed(project):
+    declare(project, NODE).initialise().reconcile()
+    (project.tmp / "home/cloud/orders").touch()
+    project.write("config.js", "exports.file = process.env.HOME + '/cloud/orders'")
+    project.write("down.js", FILES["down.js"] + ";").commit()
+    assert project.reconcile().codes == {"NYL-INPUT-UNTRACKED"}
+    project.nyl("teardown", "-e", "dev", "--all")
+    assert resources(project) == ["orders"]
