@@ -174,6 +174,18 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
     return None
 
 
+def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
+    """Return whether `policy` stops an execution that `other` allows."""
+    if policy is None:
+        return False
+    if other is None:
+        return True
+    covers_more_changes = other.destructive_only and not policy.destructive_only
+    adds_plan = policy.bind is ApprovalBinding.PLAN and other.bind is not ApprovalBinding.PLAN
+    adds_digest = policy.require_digest and not other.require_digest
+    return covers_more_changes or adds_plan or adds_digest
+
+
 def approval_stop(cause: Cause, text: str) -> Stop:
     """Return a stop that --approve lifts."""
     return Stop(cause, text, Grant(approval=True))

@@ -7,7 +7,8 @@ it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before a
 * `NewerTip._check_history` stops it if any later commit did. Otherwise a change that was reverted and then attempted
   in another way would be deployed in its first, rejected form.
 
-Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides.
+Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides. The job also stops if the tip adds or
+tightens the `approval` of a unit that it may run.
 
 A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, if the tip
 changes a unit or a producer that it reads, the unit's plan may not delete or replace resources. If the tip is invalid,
@@ -43,6 +44,7 @@ from nyl.engine.rules.ancestry import (
     tip_warning,
     undone_work,
 )
+from nyl.engine.rules.approvals import is_stricter
 from nyl.engine.rules.attempts import last_success
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.ledger import Ledger
@@ -138,6 +140,7 @@ class NewerTip:
         changed = [name for name in executions if not self._own.is_deployed(name, self._ledger)]
         if changed or leaving or self._ledger.renames:
             self._check_history(changed, leaving)
+        self._check_approvals(executions)
 
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
@@ -197,6 +200,17 @@ class NewerTip:
                 if execution is not None:
                     executions[name] = execution
             self._stop_if_undone(PendingWork(executions, leaving, self._ledger.renames), declared, commit)
+
+    def _check_approvals(self, executions: list[str]) -> None:
+        """Stop the job if the tip has a stricter `approval` for a unit. It counts even in an invalid project."""
+        changes = []
+        for name in executions:
+            newer = self._units_at(self.commit).get(name)
+            approval = self._own.prepared.units[name].rendered.approval
+            if newer is not None and is_stricter(newer.approval, approval):
+                changes.append(f"changes `spec.approval` of {name}")
+        if changes:
+            raise superseded_error(self._name, self._source, self.commit, changes)
 
     def _stop_if_undone(self, work: PendingWork, declared: TipUnits, commit: str) -> None:
         undone = undone_work(work, declared)

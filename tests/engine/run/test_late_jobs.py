@@ -301,3 +301,26 @@ def test_a_reverted_rename_stops_a_job_without_other_work(branch):
     branch.renames = {"cache": "store"}
     branch.deploy(unit("store")).merge(CACHE, NO_CACHE)
     assert branch.objection() == "renames store back to cache"
+
+
+def guarded(**approval):
+    return app(2, plan=["true"], approval={"mode": "manual", **approval})
+
+
+@table(
+    "job, later, stops",
+    {
+        "added": (app(2, plan=["true"]), [guarded()], True),
+        "added in an invalid project": (app(2), [both(BROKEN, guarded())], True),
+        "extended to every change": (guarded(bind="plan", when="destructive"), [guarded(bind="plan")], True),
+        "bound to the plan": (guarded(), [guarded(bind="plan")], True),
+        "with a digest": (guarded(bind="plan"), [guarded(bind="plan", requireDigest=True)], True),
+        "written another way": (app(2, approval="manual"), [guarded()], False),
+        "relaxed": (guarded(bind="plan"), [guarded(bind="plan", when="destructive")], False),
+        "added and removed again": (app(2), [app(2, approval="manual"), app(2)], False),
+        "added to a unit that does not run": (app(2), [unit("other", approval="manual")], False),
+    },
+)
+def test_a_late_job_stops_for_a_stricter_approval(branch, job, later, stops):
+    branch.deploy(both(app(1), OTHER)).start_job(job).merge(*later)
+    assert branch.objection() == ("changes `spec.approval` of app" if stops else "")
