@@ -8,19 +8,22 @@ from msgspec import Struct
 import nyl
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.commands.teardown import tear_down_environment
 from nyl.engine.model.requests import Selection, TeardownRequest, no_such_unit, select_environments
-from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.states import declared_environment, for_deletion, runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.removal.teardowns import Teardowns
 from nyl.engine.resolution.dead_runs import imported_state
 from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.evidence import obsolete_evidence
 from nyl.engine.rules.lifecycle import abandon_command
+from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.transaction import (
     DraftTransition,
     StateChange,
@@ -154,6 +157,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     """Tear down every unit, then delete the state if all teardowns succeeded (`--teardown`).
 
     Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED first, because an operator must review a dead run's uncertain units.
+    The errors of `_check_deletable` also precede the first teardown.
     """
     with for_deletion(operation.environment, "delete its state"):
         identity = commit_identity(workspace, operation.author)
@@ -167,17 +171,15 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         author=operation.author,
         wait_lease=operation.wait_lease,
     )
-    section = tear_down_environment(workspace, request)
-    if kept := [row for row in section.units if row.verdict is Result.RETAINED and section.exit is Exit.OK]:
-        name = operation.environment
-        fix = Sentence(
-            "run ", command("teardown", name, all=True, allow_dependents=True), f", then `nyl state delete -e {name}`"
-        )
-        raise NylError(Code.STATE_IN_USE, f"Unit {kept[0].unit} of {name} is retained: {kept[0].detail}.", fix)
+    section = tear_down_environment(workspace, request, precondition=_check_deletable)
     if section.exit is not Exit.OK:
-        results = {row.unit: str(row.verdict) for row in section.units}
-        return Report(ReportKind.OPERATION, (section,), operation=operation.name, details={"left": results})
-    report = delete_state(workspace, operation)
+        return _incomplete_deletion(operation, section)
+    try:
+        report = delete_state(workspace, operation)
+    except NylError as error:
+        # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
+        diagnostics = (*section.diagnostics, *error.diagnostics)
+        return _incomplete_deletion(operation, replace(section, diagnostics=diagnostics))
     # The holds of an earlier attempt were deleted with the state.
     warnings = (each for each in section.diagnostics if each.code is not Code.UNIT_HELD)
     ended = replace(report.environments[0], diagnostics=(*warnings, *report.environments[0].diagnostics))
@@ -297,6 +299,48 @@ def _without_claims(snapshot: StateSnapshot, units: Sequence[str]) -> StateChang
         count=f"{len(units)} claims-forgotten",
         details={"claimsForgotten": list(units)},
     )
+
+
+def _check_deletable(teardowns: Teardowns) -> None:
+    """Raise an error for each unit that is held, excluded, without its driver, or retained for another environment."""
+    ledger = teardowns.ledger
+    environment = ledger.snapshot.environment
+    recorded = ledger.recorded
+    problems = Problems()
+    for unit, document in sorted(recorded.items()):
+        # `nyl teardown --all` holds the units that it has torn down, and those have no incarnation.
+        if document.unit.uid is not None and ledger.is_held(unit):
+            problems.add(_held_error(environment, unit))
+    for unit, decision in teardowns.decide().items():
+        foreign = [name for name in decision.others if name not in recorded]
+        if decision.status is TeardownStatus.HAS_PRODUCERS and foreign:
+            problems.add(_retained_error(environment, unit, foreign))
+    for unit, error in teardowns.record.errors.items():
+        problems.add(error.about(environment=environment, unit=unit))
+    problems.raise_any()
+
+
+def _held_error(environment: str, unit: str) -> NylError:
+    message = f"Unit {unit} of {environment} is held, so the state cannot be deleted. No unit was torn down."
+    fix = Sentence("lift the hold with ", command("resume", environment, unit=unit), ", then run this command again")
+    return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
+
+
+def _retained_error(environment: str, unit: str, producers: Sequence[str]) -> NylError:
+    used = enumerated(producers)
+    message = f"Unit {unit} of {environment} is retained, and its record protects {used}. No unit was torn down."
+    fix = Sentence(
+        f"deploy `deletionPolicy: Retain` for {used}, then run this command again; or, to release {unit} and also "
+        f"destroy the units of {environment} that are still in use, run ",
+        command("teardown", environment, all=True, allow_dependents=True),
+        f", then `nyl state delete -e {environment}`",
+    )
+    return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
+
+
+def _incomplete_deletion(operation: StateOperation, section: EnvironmentReport) -> Report:
+    results = {row.unit: str(row.verdict) for row in section.units}
+    return Report(ReportKind.OPERATION, (section,), operation=operation.name, details={"left": results})
 
 
 def _deletion_change(snapshot: StateSnapshot) -> StateChange:

@@ -8,7 +8,7 @@ for an approval or a hold. The request of a teardown that is refused is taken ba
 """
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from functools import cached_property, partial
 
@@ -37,7 +37,7 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warnings, without_refused
-from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
+from nyl.engine.removal.teardowns import LifecycleWork, Teardowns, lifecycle_work
 from nyl.engine.removal.twins import moved_warning
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.source_checks import imported_record
@@ -70,6 +70,9 @@ from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transit
 
 OPERATION = "teardown"
 
+Precondition = Callable[[Teardowns], None]
+"""Raises NylError to refuse the whole request. It is called under the lease, before any change."""
+
 
 def tear_down(
     workspace: Workspace,
@@ -89,6 +92,7 @@ def tear_down_environment(
     workspace: Workspace,
     request: TeardownRequest,
     lookup: ApproverLookup | None = None,
+    precondition: Precondition | None = None,
 ) -> EnvironmentReport:
     """Run `tear_down` and return the environment's report section."""
     identity = commit_identity(workspace, request.author)
@@ -105,7 +109,7 @@ def tear_down_environment(
     watch_sources(workspace, [environment])  # The default branch may have newer policies than the checkout.
     invocation = Invocation.unrendered(workspace, identity, request.concurrency)
     with closing(invocation.sources):
-        run = TeardownRun(invocation, request, environment, approvals[name], approvers.get(name))
+        run = TeardownRun(invocation, request, environment, approvals[name], approvers.get(name), precondition)
         return run.report()
 
 
@@ -256,6 +260,7 @@ class TeardownRun(Run):
         environment: Environment,
         approvals: Approvals,
         approver: Approver | None,
+        precondition: Precondition | None = None,
     ) -> None:
         workspace = invocation.workspace
         store = invocation.states.store(environment)
@@ -268,6 +273,7 @@ class TeardownRun(Run):
         self._environment = environment
         self._approvals = approvals
         self._approver = approver
+        self._precondition = precondition
         reason = request.reason or "teardown"
         requested = TeardownRequested(str(identity), workspace.clock.now(), reason, request.confirm_removed)
         self._intent = TeardownIntent(requested, everything=request.everything, hold=request.hold)
@@ -294,6 +300,9 @@ class TeardownRun(Run):
         before = dict(self._ledger.desired)
         self._record_requests()
         teardowns = self._lifecycle.agenda(self._ledger, self._units)
+        # This step is repeated after a conflict, when an error would discard the results of finished teardowns.
+        if self._precondition is not None and not self._outcome.dispatched:
+            self._precondition(teardowns)
         # --all obeys Retain and includes every consumer, so it overrides nothing that deserves a warning.
         forced = [] if self._request.everything else list(request_warnings(self._ledger, self._units))
         if forced:

@@ -275,13 +275,13 @@ def test_a_killed_run_of_another_environment_protects_the_producers_that_it_star
 def test_a_retained_unit_protects_its_producer_in_another_environment_after_its_own_is_torn_down(shop):
     shop.environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
     declare(shop, "cdn", environment="edge", values={"db": from_unit("db", "id", "dev")}, deletionPolicy="Retain")
-    shop.initialise("edge").reconcile("-e", "edge")
-    edge = ("teardown", "-e", "edge", "--all")
-    assert shop.report(*edge).verdicts("edge") == {"cdn": "retained"}
+    declare(shop, "dns", environment="edge").initialise("edge").reconcile("-e", "edge")
     assert "--all --allow-dependents`" in shop.nyl("state", "delete", "-e", "edge", "--teardown", exits=1).stderr
+    edge = ("teardown", "-e", "edge", "--all")
+    assert shop.report(*edge).verdicts("edge") == {"cdn": "retained", "dns": "removed"}
     assert "--allow-dependents" in shop.report(*TEARDOWN, exits=2).stdout
     assert "db" in cloud(shop)
-    assert shop.report(*edge, "--allow-dependents").verdicts("edge") == {"cdn": "released"}
+    assert shop.report(*edge, "--allow-dependents").verdicts("edge")["cdn"] == "released"
 
 
 def test_a_removed_migration_without_a_teardown_does_not_protect_its_database(shop):

@@ -1,6 +1,8 @@
 """`nyl state forget`, `move`, `delete` and `init --fresh` on whole projects."""
 
 import shutil
+import sys
+from pathlib import Path
 
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.declarations import from_unit
@@ -50,6 +52,27 @@ def test_a_whole_environment_can_be_torn_down_and_its_state_deleted(reconciled: 
     ended = reconciled.nyl("state", "delete", "-e", "dev", "--teardown")
     assert ended.stdout.startswith("state-delete dev: done\n")
     assert "NYL-STATE-MISSING" in reconciled.nyl("plan", "-e", "dev", exits=1).stderr
+
+
+def test_a_hold_stops_the_deletion_before_any_teardown(world: World) -> None:
+    world.environment().unit("db", teardown=["true"]).unit("web", teardown=["true"]).initialise().reconcile()
+    world.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "Backup")
+    before = world.refs()
+    refused = world.nyl("state", "delete", "-e", "dev", "--teardown", exits=1)
+    assert "`nyl resume -e dev --unit db`" in refused.stderr
+    assert world.refs() == before
+    world.nyl("resume", "-e", "dev", "--unit", "db")
+    assert world.reconcile().verdicts() == {"db": "current", "web": "current"}
+    world.nyl("state", "delete", "-e", "dev", "--teardown")
+
+
+def test_a_deletion_that_a_later_hold_stops_reports_its_teardowns(world: World) -> None:
+    nyl = Path(sys.executable).with_name("nyl")
+    hold = f'cd "{world.root}" && "{nyl}" hold -e dev --unit db --reason Backup --author "A <a@b.c>"'
+    world.environment().unit("db", teardown=["true"]).unit("web", teardown=hold, dependsOn=["db"])
+    world.initialise().reconcile()
+    stopped = world.report("state", "delete", "-e", "dev", "--teardown", exits=1)
+    assert stopped.json["details"]["left"] == {"web": "removed", "db": "held"}
 
 
 def test_deleting_a_torn_down_state_does_not_advise_resuming_its_units(reconciled: World) -> None:
