@@ -18,10 +18,11 @@ from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import is_terraform, uses_terragrunt
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import last_success, may_exist, producers_of
-from nyl.engine.rules.declarations import policy_of
+from nyl.engine.rules.declarations import RecordedKinds, policy_of
 from nyl.engine.rules.former_units import former_units
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_tombstone
+from nyl.engine.rules.retention import Retention
 from nyl.git.repository import is_own_url
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
@@ -103,6 +104,22 @@ class ForeignDependents(Struct, dict=True):
                 users = self._users(state, unit)
                 found += [Dependent(user, name, is_retained=_is_retained(state.desired.get(user))) for user in users]
         return with_readers(found, self._declared_readers(unit))
+
+    def retained_users(self, unit: str, kinds: RecordedKinds) -> Iterator[Dependent]:
+        """Yield the retained units of other environments that use a unit, directly or through their scripts."""
+        for environment, names in self._names.items():
+            if environment == self.environment:
+                continue
+            state = names.state
+            users = state.desired.keys() & self._users(state, unit)
+            if not users:
+                continue
+            retention = Retention(state.desired, kinds)
+            needs = retention.with_indirect_needs(recorded_needs(state.desired, state.observed))
+            scripts = set(filter(retention.is_script, users))
+            for name in sorted(filter(retention.is_retained, state.desired)):
+                if name in users or needs[name] & scripts:
+                    yield Dependent(name, environment, is_retained=_is_retained(state.desired[name]))
 
     def previews(self, unit: str) -> tuple[str, ...]:
         """Return the previews that may use a unit."""

@@ -83,6 +83,8 @@ class TeardownRecord(Struct):
     """Each decided unit's last observed document, which may have been imported from a dead run."""
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
+    heirs: set[str] = field(default_factory=set)
+    """The retained units whose only change is that they inherit the producers of a released script."""
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""

@@ -26,7 +26,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` say
 2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
 3. `Teardowns._may_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing driver
    has the same effect.
-4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
+4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment. A retained
+   unit also uses the producers behind its scripts; see `rules/retention.py`.
 
 With --fail-fast, a teardown that passes these checks also waits while another one needs an approval. A failed execution
 does not make it wait: a script is torn down with the spec of its last success.
@@ -80,7 +81,7 @@ from nyl.engine.removal.leaving import (
     with_source_fix,
 )
 from nyl.engine.removal.teardown_reports import Deletions
-from nyl.engine.rules.attempts import is_unproven, may_exist
+from nyl.engine.rules.attempts import is_unproven, may_exist, producers_of, with_producers
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
@@ -95,6 +96,7 @@ from nyl.engine.rules.lifecycle import (
     without_teardown_condition,
 )
 from nyl.engine.rules.permissions import Consent, Permission, allowed_change
+from nyl.engine.rules.retention import Retention
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
     READY_OR_UNAPPROVED,
@@ -214,7 +216,7 @@ class LifecycleWork(Struct):
         undo_settlement(ledger, self.settlement, kept)
         record = self.record
         # The newer state may hold a unit that this run retained or released, so those are decided again.
-        for name in {*record.released, *record.retained, *record.unused} - kept:
+        for name in {*record.released, *record.retained, *record.unused, *record.heirs} - kept:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
         # Finished teardowns are not decided again, so the report would lose these details of them.
@@ -266,8 +268,9 @@ class Teardowns:
         self.only = only
         self.record = TeardownRecord() if record is None else record
         self._graph = LeavingGraph({}, set())
+        self._retention = Retention({}, work.kinds)
         self._protects: Mapping[str, tuple[str, ...]] = {}
-        """Unit that keeps its resources in `nyl teardown --all` -> the producers that it still needs."""
+        """Unit that cannot be released yet -> the producers that it protects."""
         self._needed_by: Mapping[str, tuple[str, ...]] = {}
         """Direct or indirect producer in `_protects` -> the units that need it."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
@@ -393,6 +396,8 @@ class Teardowns:
         self.ledger.settle_rest()
         identify = self.work.others.identify if self.work.others else None
         needs = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
+        self._retention = Retention(self.ledger.recorded, self.work.kinds)
+        needs = self._retention.with_indirect_needs(needs)
         order = teardown_order(needs)
         self._graph = LeavingGraph(needs, leaving)
         self._protects = self._protected_producers(needs, order, leaving)
@@ -525,22 +530,40 @@ class Teardowns:
         return effect
 
     def _protected_producers(self, needs: Needs, order: Sequence[str], leaving: Set[str]) -> dict[str, tuple[str, ...]]:
-        """Return the units that keep their resources in `nyl teardown --all`, with the producers that they need."""
+        """Return the units that stay recorded to protect their producers, each with those producers.
+
+        These are the units that keep their resources in `nyl teardown --all`, and the scripts that they use.
+        """
         recorded = self.ledger.recorded
         stored = self.ledger.snapshot.desired
         torn_down = {name for name in leaving if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
         keeping = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
+        scripts = set(filter(self._retention.is_script, leaving - torn_down))
+        for name in keeping - torn_down:
+            keeping |= scripts & self._retention.through_scripts(name, needs)
         # Once such a unit is released, nothing would stop another environment from tearing down its producers.
         others = self.work.others
         foreign = {}
         if others is not None and not self.work.permissions.allow_dependents:
             foreign = {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in keeping}
+        # A retained unit of another environment cannot inherit a script's producers, because this run lacks its lease.
+        for name in scripts:
+            behind = self._retention.through_scripts(name, needs)
+            if behind & torn_down and self._retained_elsewhere(name):
+                keeping |= {name, *(behind & scripts)}
         return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
+
+    def _retained_elsewhere(self, script: str) -> list[Dependent]:
+        """Return the retained units of other environments that use a script."""
+        if self.work.others is None:
+            return []
+        return list(self.work.others.retained_users(script, self.work.kinds))
 
     def _needed_producers(self, needs: Needs) -> dict[str, tuple[str, ...]]:
         if self.work.permissions.allow_dependents:
             return {}
-        return needed_producers(needs, self._protects)
+        retained = {name: used for name, used in self._protects.items() if not self._retention.is_script(name)}
+        return needed_producers(needs, retained)
 
     def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
         previous = self.record.decisions.get(name)
@@ -567,7 +590,22 @@ class Teardowns:
             self.record.unused.add(name)
         else:
             self.record.released[name] = remaining_resources(document, self.ledger.observed_of(name))
+        if self._retention.is_script(name):
+            self._pass_on_producers(name, document)
         self.ledger.remove(name)
+
+    def _pass_on_producers(self, script: str, document: DesiredUnit) -> None:
+        """Record a released script's producers in its retained consumers, so that later runs still spare them."""
+        ledger = self.ledger
+        producers = producers_of(document, ledger.observed_of(script))
+        for name in filter(self._retention.is_retained, self._graph.consumers[script] - ledger.dropped):
+            consumer = ledger.recorded[name]
+            updated = with_producers(consumer, ledger.observed_of(name), producers)
+            if updated is consumer:
+                continue
+            if name not in ledger.desired:
+                self.record.heirs.add(name)
+            ledger.desired[name] = updated
 
     # Check 3: files and claims
 
@@ -627,7 +665,7 @@ class Teardowns:
         if is_in_progress(document):
             return True
         local = self._remaining_consumers(name, document)
-        foreign = self.work.foreign(name)
+        foreign = self._foreign_users(name, document)
         users = with_readers((*local, *foreign), self._remaining_readers(document))
         if users and not self.work.permissions.allow_dependents:
             self._refuse(name, users, foreign)
@@ -638,6 +676,16 @@ class Teardowns:
         self._note_previews(name)
         return True
 
+    def _foreign_users(self, name: str, document: DesiredUnit) -> list[Dependent]:
+        """Return a unit's dependents in other environments, including retained ones that use it through a script."""
+        users = list(self.work.foreign(name))
+        is_recreated = may_be_recreated(document, self.work.owned)
+        consumers = self._retention.through_scripts(name, self._graph.consumers)
+        for script in sorted(filter(self._retention.is_script, consumers)):
+            # As within one environment, only a tombstone stops a replacement.
+            users += [user for user in self._retained_elsewhere(script) if user.is_retained or not is_recreated]
+        return users
+
     def _remaining_consumers(self, name: str, document: DesiredUnit) -> list[Dependent]:
         """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
         is_recreated = may_be_recreated(document, self.work.owned)
@@ -647,6 +695,9 @@ class Teardowns:
             if consumer is None or not consumer.unit.uid:
                 continue
             if keeps_only_receipt(consumer, self.work.kinds):
+                continue
+            # Such a script stays for a retained unit, which is reported instead.
+            if consumer_name in self._protects and self._retention.is_script(consumer_name):
                 continue
             is_retained = is_tombstone(consumer) or consumer.unit.name in self._protects
             # A declared consumer waits for the unit's new incarnation, so waiting for it would deadlock.

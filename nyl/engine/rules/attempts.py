@@ -4,7 +4,7 @@ Neither the newest declaration nor the receipt describes that after a failure. E
 `attempts`, which survives a killed run and `nyl recover --retry`. A newer receipt voids it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from nyl.core.structs import replace
@@ -109,6 +109,15 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
         cited = observed.receipt.provenance.values()
         producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in cited]
     return tuple(dict.fromkeys(producers))
+
+
+def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: Iterable[Producer]) -> DesiredUnit:
+    """Record more producers that a unit's resources may use. They count until its next success."""
+    known = producers_of(document, observed)
+    producers = tuple(dict.fromkeys((*known, *added)))
+    if producers == known:
+        return document
+    return replace(document, attempts=replace(attempts_of(document, observed), producers=producers))
 
 
 def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
