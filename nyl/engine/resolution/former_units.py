@@ -3,22 +3,28 @@
 Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it again,
 and the state no longer has its receipt, so it would run as a new unit. Instead, it gets its receipt back from the
 state's history. A unit that was moved to another environment is skipped, and its consumers read it there.
+
+A script that deploys something looks like a one-off script, so a rollback reports each one that it skips.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Sentence, command
+from nyl.core.text import enumerated
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.producers import ForeignProducers, Unavailable
 from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.attempts import may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus, blocked
 from nyl.engine.rules.former_units import former_units, without_recorded
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import mark_active
+from nyl.engine.rules.teardown import is_owned
+from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit
 from nyl.state.model.snapshot import Renaming
@@ -35,6 +41,7 @@ def recall_former_units(
 ) -> dict[str, Resolution]:
     """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
     resolutions = {}
+    rolled_back = []
     for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
@@ -45,8 +52,47 @@ def recall_former_units(
             # Without its receipt, the script would run a second time.
             why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
             resolutions[name] = _unrecorded(prepared.name, name, why)
+            continue
+        if not forks.is_diverged(former.removed_at):
+            rolled_back.append(name)
+    ledger.replacements = {name: _newer_units(prepared, ledger) for name in rolled_back}
     # --reapply is how an operator runs such a unit as a new one.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
+
+
+def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is_run: bool) -> Iterator[Diagnostic]:
+    """Name each script that a rollback skips. In a run, this is an error if a newer unit may have replaced it.
+
+    Later runs find an ordinary receipt, so this includes the scripts that are blocked or that --unit leaves out.
+    """
+    environment = ledger.snapshot.environment
+    for name, newer in sorted(ledger.replacements.items()):
+        resolution = resolutions[name]
+        has_run = ledger.observed_of(name) != ledger.restored[name]
+        has_work = resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+        # A forward-only unit has its own warning.
+        if has_run or has_work or resolution.is_skipped:
+            continue
+        condition = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
+        message = f"the rollback skips unit {name}{condition}, because it ran before it was removed"
+        if newer:
+            message += f"; if {enumerated(newer)} replaced it, the newer version stays live"
+        run = command("reconcile", environment, unit=name, reapply=True, approve=name, reason=REASON)
+        when = "" if is_run else " after the rollback"
+        fix = Sentence(f"if {name} deploys something, run ", run, f"{when}; a one-off script needs no action")
+        severity = Severity.ERROR if newer and is_run else Severity.WARNING
+        yield Diagnostic(Code.UNIT_SKIPPED, message, fix, severity, environment, name)
+
+
+def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ...]:
+    """Return the units that a rollback removes and that may have deployed something. It spares forward-only ones."""
+    newer = []
+    for name, document in sorted(ledger.recorded.items()):
+        if name in prepared.units or not is_owned(document):
+            continue
+        if may_exist(document, ledger.observed_of(name)) and not is_forward_only(document.spec):
+            newer.append(name)
+    return tuple(newer)
 
 
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:

@@ -40,6 +40,7 @@ from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_co
 from nyl.engine.removal.leaving import find_leaving, leaving_warning, recorded_before
 from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.removal.teardown_warnings import deletion_warnings, rename_warnings, with_rename_fixes
+from nyl.engine.resolution.former_units import skipped_scripts
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.ancestry import with_invalid_tip_fix
 from nyl.engine.rules.attestations import needs_write, settle
@@ -247,6 +248,7 @@ class Conclusion(Struct, frozen=True, dict=True):
         if self.outcome.stopped_by is not None:
             diagnostics += self._with_all_options([_stopped_warning(environment, self.outcome.stopped_by)])
         diagnostics += self._with_all_options(self._resolution_errors)
+        diagnostics += self._with_source_options(skipped_scripts(self.ledger, self.resolutions, is_run=True))
         diagnostics += self._with_all_options(deletion_warnings(environment, self.deletions))
         diagnostics += self.kinds.warnings
         diagnostics += self.ledger.takeover.warnings

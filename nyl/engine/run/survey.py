@@ -31,7 +31,7 @@ from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.removal.twins import record_twins
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.forks import Forks
-from nyl.engine.resolution.former_units import recall_former_units
+from nyl.engine.resolution.former_units import recall_former_units, skipped_scripts
 from nyl.engine.resolution.producers import ForeignProducers, UpstreamOutcome
 from nyl.engine.resolution.resolver import Resolution, Resolver, SourceFacts
 from nyl.engine.resolution.source_checks import check_source
@@ -70,8 +70,9 @@ class Survey(Struct, frozen=True):
         return AttestationReports(self.prepared.units, self.resolutions, self.ledger)
 
     def errors(self, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
-        """Return the resolution errors, limited to `only` if given."""
-        return resolution_errors(self.prepared.name, self.resolutions, only)
+        """Return the resolution errors, limited to `only` if given, and the scripts that a rollback skips."""
+        skipped = skipped_scripts(self.ledger, self.resolutions, is_run=False)
+        return (*resolution_errors(self.prepared.name, self.resolutions, only), *skipped)
 
     def writes_state(self, only: frozenset[str] | None, workspace: Workspace) -> bool:
         """Return whether a reconcile would write state even if no unit ran, such as for a new deletion policy.

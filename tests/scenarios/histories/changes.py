@@ -120,10 +120,12 @@ class Change:
     targets: tuple[str, ...]
     routine: bool
     runs: int = 1
+    kept: int = 0
+    """The number of commits that a pipeline's rollback does not undo."""
 
 
-def routine(targets: str, *commits: Source, runs: int = 1) -> Change:
-    return Change(commits, tuple(targets.split()), routine=True, runs=runs)
+def routine(targets: str, *commits: Source, runs: int = 1, kept: int = 0) -> Change:
+    return Change(commits, tuple(targets.split()), routine=True, runs=runs, kept=kept)
 
 
 def mistake(targets: str, *commits: Source) -> Change:

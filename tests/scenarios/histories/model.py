@@ -207,6 +207,8 @@ class Model:
         if not self.style.claims or event.action != "apply" or event.resource not in self._holders:
             return
         environment, name = self._holders[event.resource]
+        if self.declarations[name].permanent:
+            return  # Only a Command with a teardown claims its resource.
         is_same_unit = name == event.unit or frozenset((name, event.unit)) in self._renames
         if is_same_unit and environment == self.declarations[event.unit].environment:
             return

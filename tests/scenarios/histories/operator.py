@@ -35,6 +35,16 @@ class Operator:
             self.system.model.recover(name)
         return outcome.code == 0
 
+    def run_skipped(self, outcome: Outcome) -> bool:
+        """Run the scripts that a rollback reports as skipped, except for one-off scripts."""
+        skipped = [each for each in outcome.report["diagnostics"] if each["code"] == "NYL-UNIT-SKIPPED"]
+        for each in skipped:
+            environment, name = each["environment"], each["unit"]
+            if not self.system.model.declarations[name].one_off:
+                words = ("reconcile", "-e", environment, "--unit", name, "--reapply", *REASON)
+                self.run(*words, approved={(environment, name)})
+        return bool(skipped)
+
     def decide_teardown(self, outcome: Outcome) -> bool:
         """Look at the resource of a unit that nyl does not tear down unasked, and tear it down or forget it."""
         model = self.system.model

@@ -54,6 +54,7 @@ _CACHED = edit(add(BASE, "cache", uses=("net",)), "app", uses=("db", "build", "c
 _TWO_CDNS = add(BASE, "cdn-next", BASE["cdn"], resource="cdn2")
 _RENAMED_CDN = _rename(BASE, "cdn", "old-cdn")
 _RENAMED_NET = _rename(BASE, "net", "lan")
+_SITE = Unit("site", "site", permanent=True)
 
 CHANGES = {
     "edit-below-test": routine("db", edit(BASE, "db", version=2)),
@@ -62,6 +63,7 @@ CHANGES = {
     "retain-and-remove": routine("app", edit(BASE, "cdn", retain=True), rebuild(remove(BASE, "cdn"), "image2")),
     "switch-producer": routine("db2 migrate app db", substitute(BASE, "db", "db2", uses=("net",))),
     "add-one-off": routine("charge", add(BASE, "charge", uses=("db",), permanent=True, one_off=True)),
+    "replace-script": routine("release", add(BASE, "deploy", _SITE), add(BASE, "release", _SITE, version=2), kept=1),
     "migrate": routine("migrate app", _MIGRATED),
     "rename-migration": routine("schema", _rename(_MIGRATED, "migrate", "schema")),
     "switch-shared": routine("db", substitute(BASE, "net", "net2", uses=(), environment="shared")),

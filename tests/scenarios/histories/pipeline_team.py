@@ -32,6 +32,7 @@ class PipelineTeam:
         self._main: list[_Commit] = []
         self._released = -1
         """The position on the main branch of the commit that `prod` runs, or that its hotfix starts from."""
+        self._last_good = _BEFORE_CHANGE
         self._is_rolled_back = False
         self._is_routine = True
         self._exit_codes: dict[str, int] = {}
@@ -48,6 +49,7 @@ class PipelineTeam:
 
     def merge(self, change: Change) -> None:
         self._is_routine = change.routine
+        self._last_good += change.kept
         for source in change.commits[:-1]:
             self._release(source)
         self._push(change.commits[-1])
@@ -70,7 +72,7 @@ class PipelineTeam:
             case "reconcile":
                 self._operate("prod", _ALLOW_TEARDOWN)
             case "rollback":
-                self._promote(min(self._released - 1, _BEFORE_CHANGE))
+                self._promote(min(self._released - 1, self._last_good))
                 self._operate("prod", _ALLOW_TEARDOWN)
             case "hotfix":
                 self._hotfix(())
@@ -164,6 +166,8 @@ class PipelineTeam:
             outcome = self._reconcile(key, options)
             if outcome.code == 0:
                 return outcome
+            if operator.run_skipped(outcome):
+                continue
             if self._rightly_waits(key, outcome, options):
                 # Someone has to look at the failed job, so a release that exits 0 here needs one command less.
                 self.system.nyl("status", "-e", self._name(key))

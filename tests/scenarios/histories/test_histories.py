@@ -22,6 +22,7 @@ _PIPELINES = (
     "idempotent/add-producer/cache/none/ship+hotfix+revert",
     "idempotent/add-and-retain/app/none/rollback+fix",
     "idempotent/add-one-off/charge/none/ship+hotfix+fix",
+    "once/replace-script/release/none/ship+rollback+fix",
     "claimed/take-over/cdn/none/ship+reconcile",
     "claimed/reuse-name/cdn/none/ship+rollback+fix",
 )

@@ -1,7 +1,10 @@
-"""A hotfix does not take a unit that was released or moved since for a new one."""
+"""A hotfix or a rollback does not take a unit that was released or moved since for a new one."""
 
+import re
+from pathlib import Path
 from typing import Any
 
+from tests.support.process.processes import Invocation
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.pipeline import promote, settled
 from tests.support.worlds.world import World
@@ -26,7 +29,7 @@ def hotfix(world: World, script: str, version: str = "v1", exits: int = 0, **spe
     world.git("switch", "-q", "hotfix")
     fix = app(job(world, version, **spec), script, id=from_unit("job", "id")).commit(branch="hotfix")
     world.git("switch", "-q", "main")
-    world.plan("--source", fix)
+    assert skipped(world.plan("--source", fix)) == {}
     world.forget().reconcile("--source", fix, cwd=world.clone(fix, "--depth=1"), exits=exits)
     return world.ran()
 
@@ -85,3 +88,60 @@ def test_a_unit_moves_from_a_promoted_environment_to_its_source_before_the_promo
     promote(world)
     assert "job" not in world.reconcile("-e", "staging").verdicts("staging")
     assert world.ran() == []
+
+
+def skipped(run: Invocation) -> dict[str, str]:
+    return {each["unit"]: each["severity"] for each in run.diagnostics if each["code"] == "NYL-UNIT-SKIPPED"}
+
+
+def replace_job(world: World, **spec: Any) -> str:
+    """Replace the deployed `job` with `newer`, and return the previous commit."""
+    before = world.git("rev-parse", "HEAD")
+    app(world.remove("units/job.yaml")).unit("newer", labels={"in": "dev"}, **spec).commit()
+    world.reconcile()
+    return before
+
+
+def test_a_rollback_names_a_replaced_script_and_the_command_that_runs_it(world: World) -> None:
+    release(world)
+    before = replace_job(world)
+    assert skipped(world.plan("--source", before)) == {"job": "warning"}
+    comment = world.tmp / "comment.md"
+    run = world.forget().nyl("reconcile", "-e", "dev", "--source", before, "--report", f"markdown:{comment}", exits=2)
+    assert world.ran() == ["app"]
+    assert "the rollback skips unit job" in run.stderr
+    assert "the rollback skips unit job" in comment.read_text()
+    (fix,) = re.findall(r"`nyl (reconcile [^`]*--reapply[^`]*)`", run.stderr)
+    world.forget().nyl(*fix.split())
+    assert world.ran() == ["job"]
+    assert skipped(world.reconcile("--source", before)) == {}
+
+
+def test_a_rollback_that_removes_no_newer_unit_only_warns(world: World) -> None:
+    release(world)
+    before = replace_job(world, forwardOnly=True)
+    assert skipped(world.reconcile("--source", before)) == {"job": "warning"}
+
+
+def test_a_rollback_of_one_unit_also_names_the_skipped_script(world: World) -> None:
+    release(world)
+    before = replace_job(world)
+    assert skipped(world.reconcile("--source", before, "--unit", "app", exits=2)) == {"job": "error"}
+
+
+def test_a_rollback_names_a_restored_script_that_still_waits_for_its_producer(world: World) -> None:
+    release(world.unit("db", labels={"in": "dev"}, script='test ! -e "$HOME/outage"'), dependsOn=["db"])
+    before = replace_job(world.unit("db", labels={"in": "dev"}))
+    Path(world.environ["HOME"], "outage").touch()
+    assert skipped(world.reconcile("--source", before, exits=3)) == {"job": "error"}
+
+
+def test_a_rollback_runs_a_removed_script_whose_inputs_differ(world: World) -> None:
+    release(world)
+    before = world.git("rev-parse", "HEAD")
+    job(world, "v2").commit()
+    world.reconcile()
+    replace_job(world)
+    assert skipped(world.plan("--source", before)) == {}
+    assert skipped(world.forget().reconcile("--source", before)) == {}
+    assert world.ran() == ["job", "app"]
