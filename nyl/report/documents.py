@@ -54,7 +54,6 @@ class WrittenReport(Struct, frozen=True):
     """promote: the target environment. This and the next two fields are empty if the promotion was rejected."""
     state_revision: str = ""
     sequence: str = ""
-    changes_policies: bool = False
     has_plan: bool = False
     """Whether `nyl reconcile --plan` accepts the report for all of its environments."""
     has_news: bool = True
@@ -120,7 +119,6 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         tuple(document["environmentOrder"]),
         (document["kind"], document["exit"]) == (ReportKind.PLAN, 0) and not any(map(_has_work, sections.values())),
         tuple(address for address, unit in units if _is_incomplete(unit) and not unit.get("mayRun")),
-        changes_policies="policyChanges" in document,
         has_plan=document["kind"] == ReportKind.PLAN and {"project" in each for each in sections.values()} == {True},
         has_news=_has_news(document),
     )

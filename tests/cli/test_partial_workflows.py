@@ -4,7 +4,9 @@ import re
 import shutil
 
 import pytest
+import yaml
 
+from nyl.project.scaffold.workflow_check import SETUP_ACTION, github_files
 from nyl.project.scaffold.workflow_templates import is_unedited
 
 HOSTED = ("--action", f"acme/nyl@{'a' * 40}")
@@ -13,6 +15,35 @@ PLAN = ".github/workflows/nyl-plan.yml"
 
 def workflows(world):
     return {path.stem for path in (world.root / ".github/workflows").iterdir()}
+
+
+@pytest.mark.parametrize("settings", ["", "[github]\nseparate_plans = true"])
+def test_plan_only_workflows_stay_as_they_are_until_init_adds_deployments(world, settings):
+    world.write("nyl.toml", settings).environment().unit("a", verify=["true"])
+    assert "state init" not in world.nyl("init", "--github", "--plan-only", *HOSTED).stdout
+    files = github_files(world.root)
+    assert files.keys() == {PLAN, SETUP_ACTION}
+    assert yaml.safe_load(files[SETUP_ACTION])["runs"]["steps"]
+    assert not re.search(b"contents: write|nyl-approve|nyl-reconcile", files[PLAN])
+    world.environment("prod").nyl("update", "github", "--check")
+
+    assert "nyl state init --all" in world.nyl("init", "--github").stdout
+    assert {"nyl-reconcile", "nyl-verify"} <= workflows(world)
+    assert not list(world.root.rglob("*.whl"))
+    world.nyl("update", "github", "--check")
+    assert "deploy pushes to main" in world.nyl("init", "--github", "--plan-only").stdout
+
+
+def test_adding_deployments_keeps_an_edited_plan_workflow(world):
+    world.environment().nyl("init", "--github", "--plan-only", *HOSTED)
+    edited = (world.root / PLAN).read_text() + "# mine\n"
+    world.write(PLAN, edited).nyl("init", "--github")
+    assert (world.root / PLAN).read_text() == edited
+    assert HOSTED[1] in (world.root / ".github/workflows/nyl-reconcile.yml").read_text()
+
+
+def test_plan_only_requires_github(world):
+    assert "--plan-only requires --github" in world.nyl("init", "--plan-only", exits=1).stderr
 
 
 @pytest.mark.parametrize("kept", [(), ("nyl-plan",), ("nyl-plan", "nyl-operate")])

@@ -70,14 +70,15 @@ def test_a_tool_that_a_later_unit_needs_is_reported_until_the_setup_action_insta
     world.environment().nyl("init", "--github", "--action", "acme/nyl@v1")
     world.write("nyl.toml", '[secrets]\nprovider = "sops"\nfile = "secrets.json"\n')
     declare(world, "a").unit("b", env={"secrets": {"KEY": "key"}})
+    step = "- {uses: hashicorp/setup-terraform@v4, with: {terraform_version: latest, terraform_wrapper: false}}"
     for command in (("update", "github"), ("validate",)):
         fixes = [each["fix"] for each in world.report(*command).diagnostics if SETUP_ACTION in each["message"]]
         assert fixes == [
-            "uncomment or add the `setup-terraform` step in that file, and set `terraform_version` to your version",
+            f"add the step `{step}` to that file",
             "add a step that installs sops to that file",
         ]
 
-    steps = "    - uses: hashicorp/setup-terraform@v4\n    - {run: brew install sops, shell: bash}\n"
+    steps = f"    {step}\n    - {{run: brew install sops, shell: bash}}\n"
     world.write(SETUP_ACTION, (world.root / SETUP_ACTION).read_text() + steps)
     assert not world.report("update", "github").diagnostics
 

@@ -20,6 +20,10 @@ VERSION_INPUTS = {"OpenTofu": "tofu_version", "Terraform": "terraform_version"}
 """The input of each kind's setup step that selects the version."""
 EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+[\w.+-]*")
 
+_SETUP_STEPS = {
+    "OpenTofu": ("opentofu/setup-opentofu@v2", "tofu_wrapper"),
+    "Terraform": ("hashicorp/setup-terraform@v4", "terraform_wrapper"),
+}
 _SUFFIXES = (".yml", ".yaml")
 _THIRD_PARTY = re.compile(r"^[^#]*?(?<![\w./-])(nyl-dev/nyl@[\w./-]+)", re.IGNORECASE)
 """The location that nyl 0.1.0 (4db1baa) wrote."""
@@ -117,7 +121,9 @@ def _installation(files: Mapping[str, str], tool: str, version: str) -> str | No
     if version_input is None:
         return f"add a step that installs {tool} to that file" if lacks_tool(files, tool) else None
     if lacks_tool(files, tool):
-        return f"uncomment or add {step} in that file, and set `{version_input}` to {version or 'your version'}"
+        action, wrapper_input = _SETUP_STEPS[tool]
+        inputs = f"{{{version_input}: {version or 'latest'}, {wrapper_input}: false}}"
+        return f"add the step `- {{uses: {action}, with: {inputs}}}` to that file"
     if version and lacks_version(files.get(SETUP_ACTION, ""), version_input, version):
         return (
             f"insert a copy of {step} with `{version_input}: {version}` above the existing one; if your runners "

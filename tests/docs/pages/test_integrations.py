@@ -26,7 +26,7 @@ def test_jobs_write_reports_and_the_hook_rejects_a_typo(tmp_path: Path) -> None:
 
 def test_custom_workflow_deploys_a_push(tmp_path: Path) -> None:
     workflow = tmp_path / "deploy.yml"
-    workflow.write_text(code_block("docs/integrations/action.md", "on:"))
+    workflow.write_text(code_block("docs/integrations/action.md", "on:\n"))
     world = World(tmp_path).environment().unit("app")
     world.initialise()
     with serve_git_host(world) as host:

@@ -1,0 +1,129 @@
+"""A team with deployed OpenTofu modules follows the README from its first plan comment to its first deployment."""
+
+import shlex
+import subprocess
+
+import pytest
+
+from nyl.project.scaffold.workflow_check import github_files
+from tests.support.actions.events import pull_request
+from tests.support.actions.hosting import Hosting
+from tests.support.actions.runner import ACTION
+from tests.support.manual import code_block
+from tests.support.servers.git_host import serve_git_host
+from tests.support.servers.github_bodies import Pull
+from tests.support.servers.github_server import TOKEN
+from tests.support.tools import tofu
+
+MODULE = """\
+terraform {
+  backend "local" { path = "%s" }
+}
+resource "terraform_data" "main" { input = "v1" }
+output "id" { value = terraform_data.main.id }
+"""
+READS_NETWORK = """\
+data "terraform_remote_state" "network" {
+  backend = "local"
+  config  = { path = "%s" }
+}
+resource "terraform_data" "link" { input = data.terraform_remote_state.network.outputs.id }
+"""
+ROOTS = ("prod/network", "prod/app", "dev/app")
+
+
+@pytest.fixture
+def github(world):
+    with serve_git_host(world) as host:
+        yield Hosting(host, actions={"OWNER/nyl": ACTION})
+
+
+def deploy_roots(world):
+    states = {root: world.tmp / "states" / root for root in ROOTS}
+    world.remove("nyl.toml").write(".gitignore", ".terraform/\n")
+    for root, state in states.items():
+        reads = READS_NETWORK % states["prod/network"] if root.endswith("app") else ""
+        world.write(f"live/{root}/main.tf", MODULE % state + reads)
+        for arguments in (["init"], ["apply", "-auto-approve"]):
+            subprocess.run([tofu(), *arguments], cwd=world.root / "live" / root, env=world.environ, check=True)
+    world.commit()
+    return states
+
+
+def readme_commands(start):
+    lines = (shlex.split(line, comments=True) for line in code_block("README.md", start).splitlines())
+    return [words[1:] for words in lines if words[0] == "nyl"]
+
+
+def new_comments(github):
+    before = len(github.api.comments)
+    assert github.propose(), github.log
+    return [comment.body for comment in github.api.comments[before:]]
+
+
+def test_the_readme_leads_from_plans_to_deployments(world, github):
+    states = deploy_roots(world)
+    deployed = {root: state.read_text() for root, state in states.items()}
+    [grants] = github.host.grants.values()
+    grants[TOKEN] = "read"
+
+    discover, init = readme_commands("uv tool install git+")
+    world.nyl(*discover)
+    world.nyl(*init, "--action", f"OWNER/nyl@{'a' * 40}")  # the default of an installation from that URL
+    assert len(github_files(world.root)) == 2
+    [first] = new_comments(github)
+    assert first.count("| no changes") == 3
+    assert "run `nyl init --github`" in first
+    assert "state init" not in first + github.log
+    world.git("push", "origin", "main")
+
+    world.write("README.md", "# Infrastructure\n")
+    assert new_comments(github) == []
+
+    app = world.root / "live/dev/app/main.tf"
+    app.write_text(app.read_text().replace("v1", "v2"))
+    [change] = new_comments(github)
+    assert ": 1 to execute\n\n3 units, 2 of them unchanged. Resources: 1 to change." in change
+    assert not any(text in change for text in ("[!", "not deployed", "pending"))
+    assert {root: state.read_text() for root, state in states.items()} == deployed
+    assert not world.state_refs()
+
+    world.git("reset", "--hard", "origin/main")
+    init, state_init = readme_commands("nyl init --github")
+    world.nyl(*init)
+    [second] = new_comments(github)
+    assert second.count(f"`nyl {shlex.join(state_init)}`") == 1
+    world.nyl(*state_init)
+    grants[TOKEN] = "write"
+    assert github.merge(), github.log
+    assert github.gates == ["prod", "dev"]
+    world.plan("-e", "dev", "-e", "prod", "--detailed-exitcode", exits=0)
+
+
+def test_an_earlier_comment_is_updated_when_the_change_is_reverted(world, github):
+    world.environment().unit("app").nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    world.commit()
+    world.unit("new")
+    assert len(new_comments(github)) == 1
+    world.git("reset", "--hard", "origin/main")
+    world.git("push", "origin", ":refs/pull/1/merge")
+    github.api.pulls.clear()  # the next push belongs to the same pull request
+    assert new_comments(github) == []
+    assert "Plan of `dev`: no changes" in github.api.comments[0].body
+
+
+def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
+    workflow = ".github/workflows/plan.yml"
+    world.write(workflow, code_block("docs/integrations/action.md", "on: pull_request"))
+    base = world.environment().commit()
+    head = world.unit("app").commit(branch="topic")
+    with serve_git_host(world) as host:
+        host.github.pulls = [Pull(1, head, merge_sha=head)]
+        event = pull_request(head, head=head, base=base, number=1)
+        runner = host.runner(event, actions={"OWNER/nyl": ACTION}, is_forked=True)
+        world.git("checkout", "--detach", head, cwd=runner.workspace)
+        run = runner.run_job(world.root / workflow, "plan", token=TOKEN)
+    assert not run.failed, run.text
+    [comment] = host.github.comments
+    assert "1 to execute" in comment.body
+    assert "state init" not in comment.body
