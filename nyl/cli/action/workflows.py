@@ -17,7 +17,7 @@ from nyl.project.github_settings import GitHubSettings
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import PREVIEW_REFS, Environment
 from nyl.project.scaffold.existing_workflows import generation_options
-from nyl.project.scaffold.github_workflows import job_environments
+from nyl.project.scaffold.github_workflows import job_environments, uses_ghcr
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, github_files, tool_warnings
 from nyl.project.scaffold.workflow_templates import PREVIEW_ENVIRONMENT, PREVIEW_WORKFLOW, Usage
 from nyl.project.scaffold.workflow_updates import Update, apply_update, plan_update, retired_pins
@@ -59,6 +59,7 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
         previews="deploy" if project.templates else "remove" if (workspace.root / PREVIEW_WORKFLOW).exists() else None,
         environments=tuple(sorted(environments)),
         cache_directory=project.config.cache_dir if may_cache else None,
+        uses_ghcr=uses_ghcr(project),
     )
 
 

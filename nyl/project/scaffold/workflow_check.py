@@ -12,6 +12,7 @@ from nyl.project.config import SecretsProviderKind
 from nyl.project.files.trees import WholeTree
 from nyl.project.files.version_files import ReadFile, read_file, required_version
 from nyl.project.loading.discovery import Project
+from nyl.project.scaffold.ghcr import IMAGE_KIND, LOGIN_FIX, needs_ghcr_login
 from nyl.project.units import RenderedUnit
 
 LOCAL_ACTION = "./.github/actions/nyl"
@@ -58,16 +59,21 @@ def workflow_warnings(source: Path | WholeTree) -> Iterator[Diagnostic]:
 
 
 def tool_warnings(source: Path | WholeTree, units: Iterable[RenderedUnit], project: Project) -> Iterator[Diagnostic]:
-    """Yield a warning for each tool or version that a unit needs and the jobs evidently lack."""
+    """Yield a warning for each tool, version or login that a unit needs and the jobs evidently lack."""
+    units = list(units)
     read = partial(_read, source)
     required = {need: unit.name for unit in units for need in _needs(unit, project, read)}
-    files = github_files(source) if required else {}
+    images = [unit.name for unit in units if unit.kind == IMAGE_KIND and needs_ghcr_login(unit.spec)]
+    files = github_files(source) if required or images else {}
     texts = {path: content.decode(errors="replace") for path, content in files.items()}
     for (tool, version), unit in sorted(required.items()):
         if fix := _installation(texts, tool, version):
             needed = f"{tool} {version}".rstrip()
             message = f"Unit {unit} requires {needed}, which {SETUP_ACTION} does not install."
             yield Diagnostic(Code.WORKFLOW_OUTDATED, message, fix, Severity.WARNING, location=Location(SETUP_ACTION))
+    if images and lacks_tool(texts, "login-action"):
+        message = f"Unit {min(images)} pushes to ghcr.io, but {SETUP_ACTION} does not log in there."
+        yield Diagnostic(Code.WORKFLOW_OUTDATED, message, LOGIN_FIX, Severity.WARNING, location=Location(SETUP_ACTION))
 
 
 def lacks_tool(files: Mapping[str, str], tool: str) -> bool:

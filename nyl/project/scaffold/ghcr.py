@@ -1,0 +1,21 @@
+"""The login with which jobs use GitHub's container registry."""
+
+from collections.abc import Mapping
+
+IMAGE_KIND = "OciImage"
+LOGIN_STEP = """\
+    - uses: docker/login-action@b45d80f862d83dbcd57f89517bcf500b2ab88fb2 # v4.0.0
+      with:
+        registry: ghcr.io
+        username: ${{ github.actor }}
+        password: ${{ github.token }} # only jobs that deploy can push"""
+"""A step of the setup action. It logs out when the job ends, and Buildah reads its credentials too."""
+LOGIN_FIX = (
+    "add the step `- {uses: docker/login-action@v4, with: {registry: ghcr.io, username: '${{ github.actor }}', "
+    "password: '${{ github.token }}'}}` to that file, and run `nyl update github`"
+)
+
+
+def needs_ghcr_login(spec: Mapping[str, object]) -> bool:
+    """Return whether an image is pushed to ghcr.io with the runner's credentials, which `registryAuth` replaces."""
+    return str(spec.get("repository")).startswith("ghcr.io/") and not spec.get("registryAuth")
