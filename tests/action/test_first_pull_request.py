@@ -14,6 +14,7 @@ from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN
 from tests.support.tools import tofu
+from tests.support.worlds.declarations import resource
 
 MODULE = """\
 terraform {
@@ -127,3 +128,24 @@ def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
     [comment] = host.github.comments
     assert "1 to execute" in comment.body
     assert "state init" not in comment.body
+
+
+def test_the_guides_gate_without_reviewers_keeps_merges_green_and_stops_replacements(world, github):
+    production = "environments/production.yaml"
+    world.write(production, code_block("docs/integrations/github.md", f"# {production}")).environment()
+    module = 'terraform {\n  backend "local" {}\n}\nresource "terraform_data" "disk" { triggers_replace = %d }\n'
+    spec = {"source": {"path": "disk"}, "backend": {"path": f"{world.tmp}/{{{{ environment.metadata.name }}}}.tfstate"}}
+    world.write("disk.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "disk", spec))
+    world.write("disk/main.tf", module % 1).nyl("init", "--github", "--action", "OWNER/nyl@v1")
+    world.initialise("dev", "production")
+    assert github.merge(), github.log
+    assert github.gates == ["dev"]
+    assert github.dispatch("nyl-promote", path="release"), github.log
+    deployed = (world.tmp / "production.tfstate").read_text()
+
+    world.write("disk/main.tf", module % 2).commit()
+    world.reconcile("-e", "dev")
+    assert "must be replaced" in world.nyl("plan", "-e", "production", "--promote", "release").stdout
+    assert not github.dispatch("nyl-promote", path="release")
+    assert "nyl-approve" in github.log
+    assert (world.tmp / "production.tfstate").read_text() == deployed
