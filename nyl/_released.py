@@ -25,9 +25,11 @@ from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.model.results import Action, AttestationReport, Explanation, UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.prepare.environment import SourceProjects
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.dependents import ledger_needs
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable
 from nyl.engine.resolution.resolver import _require_attestations
@@ -237,6 +239,31 @@ def run_driver_plans(
 ) -> DriverPlans:
     """Run `collect_driver_plans` outside a job."""
     return invocation.interleave({recorded.environment: collect_driver_plans(invocation, recorded, wanted)})[0]
+
+
+def native_plans(*args: Any, **kwargs: Any) -> DriverPlans:
+    """Run the drivers' plans with the arguments of either 0.1.0 release.
+
+    4db1baa took `(workspace, environment, wanted, concurrency, sources)`, and fc6d777 those of `run_driver_plans`.
+    """
+    if len(args) + len(kwargs) > 3:
+        return _plans_in_workspace(*args, **kwargs)
+    return run_driver_plans(*args, **kwargs)
+
+
+def _plans_in_workspace(
+    workspace: Workspace,
+    environment: str,
+    wanted: Mapping[str, Plannable | Failed],
+    concurrency: int | None,
+    sources: SourceProjects,
+) -> DriverPlans:
+    failed = {name: failure for name, failure in wanted.items() if isinstance(failure, Failed)}
+    if len(failed) == len(wanted):
+        return DriverPlans(environment, failed)
+    invocation = Invocation(workspace, (), {}, sources, concurrency=concurrency)
+    store = invocation.states.store(workspace.worktree.environments[environment])
+    return run_driver_plans(invocation, RecordedUnits(workspace, environment, store.access.repository), wanted)
 
 
 def plan_in_slots(executor: UnitExecutor, changes: Mapping[str, Plannable]) -> dict[str, PlanOutcome | SpooledPlan]:

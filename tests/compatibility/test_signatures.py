@@ -51,7 +51,7 @@ def broken(release: str) -> Iterator[str]:
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_signatures_still_bind(release):
-    """`unbound.txt` lists the names that have no adapter. Never add to it."""
+    """`unbound.txt` lists the deleted names and changed constructors that have no adapter. Never add to it."""
     file = FIXTURE / release / "unbound.txt"
     known = file.read_text().split() if file.exists() else []
 

@@ -9,7 +9,7 @@ from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.exits import Exit
 from nyl.core.tool_result import ToolResult
-from nyl.engine.commands.driver_plans import plannable_execution
+from nyl.engine.commands.driver_plans import plannable_execution, plannable_executions
 from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.references import Edge, UnitGraph
@@ -94,6 +94,43 @@ def test_driver_plans_run_outside_a_job(world):
     assert plans.outcomes == {"db": failure}
 
 
+def surveyed(world):
+    """Return an invocation for `dev`, and its survey."""
+    invocation = open_invocation(workspace(world), Selection(("dev",)), SourceChoice())
+    return invocation, survey_environment(invocation, invocation.prepare("dev"), evaluates_fingerprints=False)
+
+
+def test_native_plans_accepts_the_arguments_of_both_releases(world):
+    native_plans = released("nyl.engine.native_plans", "native_plans")
+    invocation, survey = surveyed(initialised(world.environment("dev").unit("db", plan=["echo", "create db"])))
+    where, sources = invocation.workspace, invocation.sources
+    failure = Failed(FailureCategory.START, True, "its files are missing")
+    wanted = plannable_executions(survey, [unit("db", Action.EXECUTE)]) | {"old": failure}
+    five = {"workspace": where, "environment": "dev", "wanted": wanted, "concurrency": 1, "sources": sources}
+    three = {"invocation": invocation, "recorded": RecordedUnits(where, "dev", where.repository), "wanted": wanted}
+
+    for arguments in (five, three):
+        for plans in (native_plans(*arguments.values()), native_plans(**arguments)):
+            assert "create db" in plans.outcomes["db"].text
+            assert (plans.environment, plans.outcomes["old"]) == ("dev", failure)
+    assert native_plans(where, "undeclared", {"old": failure}, None, sources).outcomes == {"old": failure}
+
+
+def test_a_checkout_reports_an_unavailable_submodule_without_a_driver(world):
+    world.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},vendor")
+    (world.project / "vendor").mkdir()
+    world.write(".gitmodules", f'[submodule "vendor"]\npath = vendor\nurl = {world.tmp}/missing.git\n')
+    _, survey = surveyed(initialised(world.environment("dev").unit("db")))
+    checkouts = plannable_execution(survey, survey.prepared.units["db"], survey.resolutions["db"]).place
+    (request,) = checkouts.layout.requests
+
+    (warning,) = checkouts.warnings("dev")
+
+    assert "vendor" in warning.message
+    assert (len(request.repositories(())), len(request.repositories(("vendor",)))) == (1, 2)
+    assert [clone.path for clone in request.clones(True)] == [""]
+
+
 def test_the_plan_of_a_push_is_printed(world, capfd):
     show_plan = released("nyl.cli.hooks.planning", "show_plan")
     initialised(world.environment("dev"))
@@ -107,8 +144,7 @@ def test_the_plan_of_a_push_is_printed(world, capfd):
 def test_each_change_is_planned_with_an_open_executor(world):
     plan_in_slots = released("nyl.engine.run.driver_plans", "plan_in_slots")
     initialised(world.environment("dev").unit("db", plan=["echo", "create db"]))
-    invocation = open_invocation(workspace(world), Selection(("dev",)), SourceChoice())
-    survey = survey_environment(invocation, invocation.prepare("dev"), evaluates_fingerprints=False)
+    invocation, survey = surveyed(world)
     change = plannable_execution(survey, survey.prepared.units["db"], survey.resolutions["db"])
     recorded = RecordedUnits(invocation.workspace, "dev", invocation.workspace.repository)
 

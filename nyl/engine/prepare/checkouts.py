@@ -66,21 +66,22 @@ class CheckoutRequest(Struct, frozen=True):
         attributes = sorted(str(parent / ATTRIBUTES_FILE) for parent in parents)
         return (*self.paths, *filter(self.content.entries.__contains__, attributes))
 
-    def repositories(self, *, all_submodules: bool) -> "tuple[Clone | UnavailableSubmodule, ...]":
+    def repositories(
+        self, submodules: Collection[str] = (), *, all_submodules: bool = False
+    ) -> "tuple[Clone | UnavailableSubmodule, ...]":
         """Return the top-level repository and the submodules, which are fetched if necessary.
 
-        Only a clone with `all_submodules` gets those that are not inputs.
+        Only a clone gets those that are not inputs: the given `submodules`, or all of them.
         """
         content = self.content
         is_clone = self.paths is None
-        submodules = [
-            path for path in content.entries.submodules if (is_clone and all_submodules) or path in self.inputs
-        ]
-        if content.clones is None or not (is_clone or submodules):
+        requested = content.entries.submodules if all_submodules else submodules
+        paths = [path for path in content.entries.submodules if (is_clone and path in requested) or path in self.inputs]
+        if content.clones is None or not (is_clone or paths):
             return ()
-        return content.clones.find(content.commit, content.entries, submodules)
+        return content.clones.find(content.commit, content.entries, paths)
 
-    def clones(self, *, all_submodules: bool) -> "tuple[Clone, ...]":
+    def clones(self, all_submodules: bool) -> "tuple[Clone, ...]":
         """Return the available repositories. Raises NYL-SOURCE-MISSING if a submodule among the inputs is not."""
         for repository in self.repositories(all_submodules=False):
             if isinstance(repository, UnavailableSubmodule):
@@ -109,11 +110,13 @@ class CheckoutRequest(Struct, frozen=True):
             if isinstance(content := contents[path], UnavailableFile):
                 raise content.error(path)
 
-    def differences(self, driver: "Driver") -> Iterator[Diagnostic]:
-        """Report the submodules and files whose content the unit does not get."""
+    def differences(self, driver: "Driver | None") -> Iterator[Diagnostic]:
+        """Report the submodules and, with a `driver`, the files whose content the unit does not get."""
         for repository in self.repositories(all_submodules=True):
             if isinstance(repository, UnavailableSubmodule):
                 yield repository.error.diagnostic
+        if driver is None:
+            return
         clones = self.clones(all_submodules=True)
         yield from _unfiltered_files(self.filtered_contents(clones), driver, is_clone=self.paths is None)
         lfs_files = [posixpath.join(root, path) for root, source in self._filters(clones) for path in source.lfs_files]
@@ -145,8 +148,8 @@ class UnitCheckouts(Struct, frozen=True):
         depths = {source: len(PurePosixPath(content.folder).parts) for source, content in self.contents.items()}
         return {source: (path, *path.parents)[depths[source]] for source, path in directories.items()}
 
-    def warnings(self, environment: str, driver: "Driver") -> Iterator[Diagnostic]:
-        """Warn about the submodules and files whose content the unit does not get."""
+    def warnings(self, environment: str, driver: "Driver | None" = None) -> Iterator[Diagnostic]:
+        """Warn about the submodules and, with a `driver`, the files whose content the unit does not get."""
         for request in self.layout.requests:
             for difference in request.differences(driver):
                 yield replace(difference, severity=Severity.WARNING, environment=environment)
