@@ -24,8 +24,7 @@ from nyl.core.masking import (
 SECRET = "p@ss w/rd+\"'<é>"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADANBgkqhkiG9w0\n  4uJ8sT2bPq5rXvYw7ZkL\r\n-----END KEY-----\n"
 
-
-@pytest.mark.parametrize(
+every_form = pytest.mark.parametrize(
     "form",
     [
         SECRET,
@@ -43,9 +42,32 @@ PEM = "-----BEGIN KEY-----\nMIIEvQIBADANBgkqhkiG9w0\n  4uJ8sT2bPq5rXvYw7ZkL\r\n-
         SECRET.encode().hex().upper(),
     ],
 )
+
+
+@every_form
 def test_every_way_of_writing_a_secret_is_hidden(form: str) -> None:
     assert "***" in Masker([SECRET]).mask(f"it is {form}!")
     assert form not in Masker([SECRET]).mask(f"it is {form}!")
+
+
+@every_form
+def test_an_encoded_secret_is_hidden_wherever_a_chunk_ends(form: str) -> None:
+    assert_hidden_at_every_split(SECRET, form)
+
+
+@pytest.mark.parametrize("encode", [base64.b16encode, base64.b64encode])
+def test_an_encoded_token_is_hidden_wherever_a_chunk_ends(encode) -> None:
+    """Hexadecimal is a token's longest encoding, which determines how much text is held back."""
+    assert_hidden_at_every_split("token-123456", encode(b"token-123456").decode())
+
+
+def assert_hidden_at_every_split(secret: str, form: str) -> None:
+    masker = Masker([secret])
+    text = f"it is {form}!"
+    for position in range(len(text)):
+        shown, rest = masker.split(text[:position])
+        streamed = shown + masker.mask(rest + text[position:])
+        assert streamed == masker.mask(text) != text, position
 
 
 @pytest.mark.parametrize("before", ["", "u", "us", "user:"])

@@ -1,0 +1,41 @@
+"""A failed apply counts as started unless the tool reported only errors. A script replays OpenTofu 1.11's messages."""
+
+import json
+
+import pytest
+
+from nyl.units.terraform.binary import Binary, TerraformError
+from nyl.units.terraform.plans import SavedPlan, run_apply
+from nyl.units.terraform.workdir import Workdir
+from tests.units.building import Bench, unit
+
+BOX = {"resource": {"addr": "terraform_data.box"}, "action": "create"}
+VERSION = {"type": "version", "@message": "OpenTofu 1.11.5", "tofu": "1.11.5", "ui": "1.2"}
+PLANNED = {"type": "planned_change", "@message": "terraform_data.box: Plan to create", "change": BOX}
+STARTED = {"type": "apply_start", "@message": "terraform_data.box: Creating...", "hook": BOX}
+ERRORED = {"type": "apply_errored", "@message": "terraform_data.box: Creation errored after 0s", "hook": BOX}
+
+
+def error(summary):
+    diagnostic = {"severity": "error", "summary": summary, "detail": ""}
+    return {"type": "diagnostic", "@message": f"Error: {summary}", "diagnostic": diagnostic}
+
+
+@pytest.mark.parametrize(
+    ("messages", "started"),
+    [
+        pytest.param([VERSION, PLANNED, STARTED, ERRORED, error("local-exec provisioner error")], True, id="halfway"),
+        pytest.param([VERSION, PLANNED], True, id="no error message"),
+        pytest.param([VERSION, error("Saved plan is stale")], False, id="stale plan"),
+    ],
+)
+def test_a_failed_apply_records_whether_it_may_have_changed_resources(tmp_path, messages, started):
+    bench = Bench(tmp_path)
+    lines = "\n".join(map(json.dumps, messages))
+    tofu = bench.program("tofu", f'#!/bin/sh\n[ "$1" = apply ] || exit 0\ncat <<END\n{lines}\nEND\nexit 1\n')
+    workdir = Workdir(unit({}), bench.context, Binary("tofu", tofu), bench.checkout, bench.temporary, {}, ())
+
+    with pytest.raises(TerraformError) as raised:
+        run_apply(workdir, SavedPlan(workdir.plan_file, is_empty=False), "1.11.5")
+
+    assert raised.value.with_effect.started is started
