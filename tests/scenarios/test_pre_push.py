@@ -87,6 +87,26 @@ def test_wherever_it_is_pushed_from_nothing_but_the_push_happens(
     assert {name for name in before | after if before.get(name) != after.get(name) and "/.nyl/" not in name} == set()
 
 
+def test_a_valid_commit_is_pushed_from_a_linked_worktree(hooked: World) -> None:
+    linked = _laid(hooked, "linked")
+    (linked / "notes.txt").write_text("new")
+    hooked.git("add", "-A", cwd=linked)
+    hooked.git("commit", "-q", "-m", "Add notes", cwd=linked)
+    went, message = push(hooked, "side", cwd=linked)
+    assert (went, "nyl: " in message) == (True, True), message
+
+
+def test_a_tag_is_pushed_and_deleted(hooked: World) -> None:
+    for refspec in ("HEAD:refs/tags/v1", ":refs/tags/v1"):
+        went, message = push(hooked, refspec)
+        assert went, message
+
+
+def test_uninstalling_deletes_the_hook(hooked: World) -> None:
+    hooked.nyl("hooks", "uninstall")
+    assert not (hooked.root / ".git/hooks/pre-push").exists()
+
+
 def _laid(world: World, layout: str) -> Path:
     location = world.tmp / "linked"
     if layout == "plain":
