@@ -158,7 +158,7 @@ def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(w
 
 def test_the_action_withholds_the_jobs_token_from_later_steps_too(world: World, host: GitHost) -> None:
     world.environment(state={"repository": {"repoURL": host.add("acme/state")}})
-    workflow = FIXTURE / "34871043/workflows/nyl-operate.yml"  # it runs nyl in a script
+    workflow = FIXTURE / "0.3.0/workflows/nyl-operate.yml"  # it runs nyl in a script
     runner = host.runner(workflow_dispatch(world.commit()), actions={LOCAL_ACTION: ACTION})
     helper = HELPER.replace(READ_TOKEN, WRITE_TOKEN)
     world.git("config", "credential.helper", helper, cwd=runner.workspace)
