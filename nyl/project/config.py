@@ -41,6 +41,12 @@ variables = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "http_proxy",
 fail_on_failed_attestation = true
 """
 """The nyl.toml that `nyl discover` creates."""
+_ENVIRONMENT_NAME = re.compile(r"\{\{\s*environment\.metadata\.name\s*\}\}")
+_PLACEHOLDERS = {
+    "file": re.compile(r"\$?\{[^}]*\}*"),
+    # Other braces belong to the program, as in a Go template or a jq filter.
+    "command": re.compile(r"\{\{\s*(?:environment|values)\b[^}]*\}*"),
+}
 _KEYS = {
     "orchestration": ("concurrency", "lease_grace", "resolution_timeout", "fail_on_failed_attestation"),
     "secrets": ("provider", "file", "command"),
@@ -87,6 +93,31 @@ class SecretsConfig(Struct, frozen=True):
     provider: SecretsProviderKind = SecretsProviderKind.ENV
     file: str | None = None
     command: tuple[str, ...] = ()
+
+    @property
+    def uses_sops(self) -> bool:
+        """Whether the secrets are in a file that Git can track."""
+        return self.provider is SecretsProviderKind.SOPS
+
+    @property
+    def has_placeholder(self) -> bool:
+        """Whether the provider's file or command contains the environment's name."""
+        return any(map(_ENVIRONMENT_NAME.search, self.templates))
+
+    @property
+    def templates(self) -> tuple[str, ...]:
+        """The settings that the provider uses, with their placeholders."""
+        if self.provider is SecretsProviderKind.ENV:
+            return ()
+        return self.command if self.provider is SecretsProviderKind.COMMAND else (self.file or "",)
+
+    def of(self, environment: str) -> "SecretsConfig":
+        """Replace the placeholders with an environment's name."""
+
+        def expand(text: str) -> str:
+            return environment.join(_ENVIRONMENT_NAME.split(text))
+
+        return SecretsConfig(self.provider, self.file and expand(self.file), tuple(map(expand, self.command)))
 
 
 class ApprovalConfig(Struct, frozen=True):
@@ -364,7 +395,13 @@ def _secrets(reader: TomlReader, table: Mapping[str, Any]) -> SecretsConfig:
             f"the secrets provider `{provider}` requires `secrets.{required[0]}`.",
             f"add `{required[0]} = …` to the [secrets] section",
         )
-    return SecretsConfig(provider, file, command)
+    config = SecretsConfig(provider, file, command)
+    key = "command" if provider is SecretsProviderKind.COMMAND else "file"
+    for text in config.of("").templates:
+        if unknown := _PLACEHOLDERS[key].search(text):
+            message = f"`secrets.{key}` has the unknown placeholder `{unknown[0]}`."
+            reader.reject(section, key, message, "use `{{ environment.metadata.name }}`, which is the only placeholder")
+    return config
 
 
 def _as_argv(value: Any) -> tuple[str, ...]:

@@ -198,6 +198,8 @@ class Environment(Struct, frozen=True):
     location: Location
     document: Mapping[str, Any] = {}
     """The merged resource without repository URLs, available in templates as `environment`."""
+    template: str | None = None
+    """The EnvironmentTemplate of a deployed preview."""
 
     @property
     def is_preview(self) -> bool:

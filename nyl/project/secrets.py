@@ -1,6 +1,6 @@
 """Read secrets from environment variables, a Git-ignored file, sops or a command.
 
-Secrets are read at most once per run, when a unit first needs one. Errors never include a value or provider output.
+Secrets are read when a unit first needs one, and then cached. Errors never include a value or provider output.
 """
 
 import io
@@ -47,6 +47,9 @@ def secrets_provider(
     """Create the configured provider without reading any secrets. `folder` is the directory of nyl.toml."""
     if config.provider is SecretsProviderKind.ENV:
         return VariableSecrets(environ)
+    if config.has_placeholder:
+        # No environment is selected, as in `nyl render`. Helm can still use its own logins.
+        return _ReadOnce(dict, "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name")
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
     path = folder / (config.file or "")

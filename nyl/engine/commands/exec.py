@@ -22,6 +22,7 @@ from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
+from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
@@ -135,6 +136,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     if isinstance(recorded, NylError):
         raise recorded
     receipt = ledger_of(store, snapshot).facts_of(unit)
+    warnings = check_recorded_secrets(workspace, snapshot, [unit])
 
     def work(context: "UnitContext") -> _RepairResult:
         command = tuple(context.masker.mask(argument) for argument in request.arguments)
@@ -157,7 +159,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
             operation=Operation.NATIVE,
             arguments=request.arguments,
         )
-    return _report(request, unit, repair, tuple(executor.warnings))
+    return _report(request, unit, repair, (*warnings, *executor.warnings))
 
 
 def run_unit_tool(

@@ -189,6 +189,12 @@ class _Planner(Struct):
         if survey.snapshot.environment_record is not None:
             self.deployed.add(survey.snapshot.environment_record.source_commit)
         warnings = [*notices, *survey.warnings]
+        if self.invocation.workspace.config.secrets.uses_sops:
+            from nyl.engine.execution.rotations import Rotations
+
+            rotations = Rotations(self.invocation, prepared, survey.snapshot)
+            warnings += rotations.check_file()
+            warnings += rotations.warnings(survey.resolutions, survey.ledger, reapplied)
         if records := unapplied_records(prepared, survey.snapshot):
             from nyl.engine.promotion.records import rejected_promotions
 

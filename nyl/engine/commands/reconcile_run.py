@@ -9,6 +9,7 @@ CI jobs can start out of order. A job for an old commit stops with NYL-SOURCE-SU
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -61,6 +62,9 @@ from nyl.git.remote.remotes import Remote
 from nyl.state.leasing.acquire import prepare_lease
 from nyl.state.leasing.grants import Handover, LeasePush
 from nyl.state.model.snapshot import StateSnapshot
+
+if TYPE_CHECKING:
+    from nyl.engine.execution.rotations import Rotations
 
 
 class EnvironmentOptions(Struct, frozen=True):
@@ -119,6 +123,7 @@ class ReconcileRun(Run):
         self._shown = options.shown
         self._fingerprints: dict[tuple[str, str], str] = {}
         """Kept from `idle_report`, so that `report` does not run the fingerprint commands again."""
+        self._rotations: Rotations | None = None
         self.verdicts: tuple[UnitReport, ...] = ()
         """The results of all units, including those that --unit hides."""
         self.readable: frozenset[str] = frozenset()
@@ -222,6 +227,12 @@ class ReconcileRun(Run):
         states = self._invocation.states
         self._warnings += self._check_source(snapshot)
         facts = self._run_facts(snapshot)
+        if self._workspace.config.secrets.uses_sops:
+            from nyl.engine.execution.rotations import Rotations
+
+            self._rotations = Rotations(self._invocation, prepared, snapshot)
+            self._warnings += self._rotations.check_file()
+            facts = replace(facts, with_secret_versions=self._rotations.with_versions)
         permissions = self._teardown_permissions()
         rules = self._run_rules()
         # A run with --unit deletes nothing.
@@ -332,10 +343,15 @@ class ReconcileRun(Run):
         follow_ons = set[str]()
         if self._plan is not None:
             follow_ons = {unit for unit, entry in self._plan.units.items() if entry.may_run}
-        bound = bind_approvals(self._approvals, Approvable(name, resolutions, leaving, reports_digest, follow_ons))
+        approvable = Approvable(name, resolutions, leaving, reports_digest, follow_ons, self._reapplied_keys())
+        bound = bind_approvals(self._approvals, approvable)
         self._warnings += bound.warnings
         self._resolver.approve(bound.executions)
         self._lifecycle.approve(bound.teardowns)
+
+    def _reapplied_keys(self) -> dict[str, str]:
+        observed = {unit: self._resolver.ledger.observed_of(unit) for unit in self._run_rules().reapplied}
+        return {unit: each.receipt.execution_key for unit, each in observed.items() if each and each.receipt}
 
     def _rebase(self, snapshot: StateSnapshot) -> None:
         ledger = self._resolver.ledger.overlay(snapshot)
@@ -411,6 +427,8 @@ class ReconcileRun(Run):
             reapplies=self._request.reapply,
             fails_on_attestations=self._workspace.config.orchestration.fail_on_failed_attestation,
         )
+        if self._rotations is not None:
+            conclusion = replace(conclusion, warnings=self._rotations.warnings(resolver.resolutions, resolver.ledger))
         self.verdicts = conclusion.verdicts
         self.readable = conclusion.readable
         return conclusion

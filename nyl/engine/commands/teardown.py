@@ -31,6 +31,7 @@ from nyl.engine.model.requests import TeardownRequest, no_such_unit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
+from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.sources import watch_sources
 from nyl.engine.prepare.states import environment_named, for_deletion
 from nyl.engine.prepare.workspace import Workspace, commit_identity
@@ -283,6 +284,7 @@ class TeardownRun(Run):
         # run recorded them, and the next reconcile applies the ownership set.
         self._ledger = load_ledger(self._transaction.store, snapshot, {}, self._workspace.clock.now())
         self._units = self._select_units(self._ledger)
+        self._warnings += check_recorded_secrets(self._workspace, snapshot, self._units)
         facts = self._facts(snapshot)
         self._lifecycle = self._create_lifecycle(self._ledger, facts, executor)
         self._bind_approvals()

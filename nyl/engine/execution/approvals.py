@@ -78,6 +78,8 @@ class Approvable(Struct, frozen=True):
     """Whether a unit's driver reports change digests."""
     follow_ons: Set[str] = frozenset()
     """The units that --plan lists as running after their producers."""
+    reapplied: Mapping[str, str] = {}
+    """The execution keys in the receipts of the units that --reapply selects."""
 
 
 class BoundApprovals(Struct, frozen=True):
@@ -164,6 +166,9 @@ def bind_approvals(approvals: Approvals, among: Approvable) -> BoundApprovals:
         if is_blocked and is_approved_by_plan:
             # The plan was approved as a whole, and it stops the unit if its own inputs or its destructions differ.
             executions[unit] = Consent("", by_person=False, covers_any_key=True)
+        elif is_blocked and unit in among.reapplied:
+            # Its producer is usually reapplied first. If that changes the unit's inputs, it needs a new approval.
+            executions[unit] = Consent(among.reapplied[unit], digest, by_person=by_person)
         elif why:
             warnings.append(_no_effect_warning(among.environment, unit, why, resolution))
         elif document is not None:

@@ -25,6 +25,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change
 from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.project.loading.environments import other_preview
@@ -277,7 +278,7 @@ class UnitExecutor(Struct, frozen=True):
             context.approved_digest = approved_digest
             context.roots = place.roots(checkouts)
             context.revision = place.contents[MAIN].commit
-            context.source = self.invocation.sources.at(context.revision)
+            context.source = self.invocation.sources.at(context.revision, self.environment)
             context.restore = lambda: slot.prepare(place)
             context.check_claims = partial(self._confirm, unit) if request else None
             self._announce(unit, place.warnings(self.environment, unit.driver), context)
@@ -448,8 +449,9 @@ def open_executor(
 ) -> Iterator[UnitExecutor]:
     """Create the claim guard and executor for the environment of `recorded`, in the invocation's slots."""
     claims = ClaimGuard(invocation.states, recorded)
+    secrets = project_secrets(invocation.workspace, recorded.environment)
     with invocation.open_slots() as slots:
-        yield UnitExecutor(recorded.environment, slots, invocation, invocation.secrets, recorded, claims, logs)
+        yield UnitExecutor(recorded.environment, slots, invocation, secrets, recorded, claims, logs)
 
 
 def apply_within(

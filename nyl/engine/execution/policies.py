@@ -14,6 +14,7 @@ from nyl.engine.prepare.checkouts import SlotPool
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.policies import PolicyVersion, admission_error
+from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.policies import denial, policy_warnings, with_waivers
 from nyl.project.resources import Environment
 from nyl.units.admission import Admitted, admit_unit
@@ -81,7 +82,8 @@ class PolicyCheck(Struct, frozen=True):
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.ending_with(error.diagnostic.message)
         machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
-        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, self.invocation.secrets, machine=machine)
+        secrets = project_secrets(self.invocation.workspace, self.environment.name)
+        admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, machine=machine)
         context.masker.add(*admitted.secret_values)
         if isinstance(context.masker, DisplayMasker):
             context.masker.hide_variables(likely_secrets(admitted.variables))

@@ -65,6 +65,8 @@ class RunFacts(Struct, frozen=True):
     """Returns the GitHub secrets that stored documents locate."""
     secret_variables: Callable[[], Collection[str]] = tuple
     """Returns the names of the variables that have the value of a GitHub secret."""
+    with_secret_versions: Callable[[str, Receipt], Receipt] = lambda _unit, receipt: receipt
+    """Completes the receipt of a unit that this run has executed."""
 
     def locate_secrets(self, values: Data) -> SecretRanges:
         """Return the positions of the known GitHub secrets in values that are about to be stored."""
@@ -179,8 +181,13 @@ def receipt_checkpoint(
     started: Instant,
     finished: Instant,
     approval: Data | None = None,
+    *,
+    is_inspected: bool = False,
 ) -> Checkpoint:
-    """Return a successful execution's checkpoint. Sensitive outputs are never recorded."""
+    """Return a successful execution's checkpoint. Sensitive outputs are never recorded.
+
+    If it `is_inspected`, an earlier run executed the unit, possibly with other secrets.
+    """
     from nyl.units.admission import requested_variables
 
     declared = unit.rendered.outputs
@@ -205,6 +212,8 @@ def receipt_checkpoint(
         secret_ranges=facts.locate_secrets(outputs),
         artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
     )
+    if not is_inspected:
+        receipt = facts.with_secret_versions(unit.name, receipt)
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
     return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)

@@ -280,7 +280,7 @@ class Inspections(Struct):
             unit = ended.started.unit
             approval = self.ledger.takeover.approvals.get(name)
             checkpoint = receipt_checkpoint(
-                self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval
+                self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval, is_inspected=True
             )
             return replace(checkpoint, observed=replace(checkpoint.observed, repair=repair_of(observed)))
         assert observed is not None

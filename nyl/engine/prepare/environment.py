@@ -34,7 +34,7 @@ from nyl.engine.prepare.units import (
     uses_terragrunt,
 )
 from nyl.engine.prepare.validation import path_errors
-from nyl.engine.prepare.workspace import Workspace, commit_identity
+from nyl.engine.prepare.workspace import Workspace, commit_identity, project_secrets, secrets_scope
 from nyl.engine.rules.attempts import predates_clone_checkouts
 from nyl.git.attributes import ATTRIBUTES_FILE
 from nyl.git.config import Identity
@@ -227,16 +227,17 @@ class SourceProjects:
         self._workspace = workspace
         self._author = author
         self._carry_files: CarryFiles | None = None
-        self._sessions: dict[str, RenderSession] = {}
-        self._projects: dict[str, SourceProject] = {}
+        self._sessions: dict[tuple[str, str | None], RenderSession] = {}
+        self._projects: dict[tuple[str, str | None], SourceProject] = {}
         self._branches: dict[tuple[str, str], Lock] = {}
         self._opening = Lock()
 
-    def at(self, commit: str) -> SourceProject:
-        """Return the project at a commit, which is loaded lazily."""
-        if commit not in self._projects:
-            self._projects[commit] = self._project(commit)
-        return self._projects[commit]
+    def at(self, commit: str, environment: str | None = None) -> SourceProject:
+        """Return the project at a commit, which is loaded lazily. It downloads charts with an environment's secrets."""
+        key = (commit, secrets_scope(self._workspace, environment))
+        if key not in self._projects:
+            self._projects[key] = self._project(*key)
+        return self._projects[key]
 
     def close(self) -> None:
         """Close the readers of other repositories. They reopen on demand."""
@@ -244,10 +245,10 @@ class SourceProjects:
             with suppress(OSError):
                 session.close()
 
-    def _project(self, commit: str) -> SourceProject:
+    def _project(self, commit: str, scope: str | None) -> SourceProject:
         return SourceProject(
             open_project=partial(self._workspace.project_at, commit),
-            open_session=partial(self._session, commit),
+            open_session=partial(self._session, commit, scope),
             open_publication=self._publication,
             open_tree=partial(self._workspace.tree_at, commit),
             cache=self._workspace.cache,
@@ -258,22 +259,25 @@ class SourceProjects:
             exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=self._checked_out,
+            checked_out=partial(self._checked_out, scope),
         )
 
-    def _checked_out(self) -> SourceProject | None:
+    def _checked_out(self, scope: str | None) -> SourceProject | None:
         head = self._workspace.head
-        return None if head is None else self.at(head)
+        return None if head is None else self.at(head, scope)
 
-    def _session(self, commit: str) -> "RenderSession":
+    def _session(self, commit: str, scope: str | None) -> "RenderSession":
         from nyl.engine.prepare.publications import commit_session
         from nyl.kubernetes.declared.session import RenderOptions
 
         with self._opening:  # units in a wave call this concurrently
-            if commit not in self._sessions:
+            if not self._workspace.project_at(commit).config.helm_repositories:
+                scope = None  # No chart needs a secret, so all environments can share one session.
+            if (commit, scope) not in self._sessions:
                 options = RenderOptions(offline=self._workspace.is_local)
-                self._sessions[commit] = commit_session(self._workspace, commit, options, self._open_carry_files())
-            return self._sessions[commit]
+                session = commit_session(self._workspace, commit, options, self._open_carry_files())
+                self._sessions[commit, scope] = replace(session, secrets=project_secrets(self._workspace, scope))
+            return self._sessions[commit, scope]
 
     def _open_carry_files(self) -> "CarryFiles":
         if self._carry_files is None:
@@ -363,7 +367,8 @@ def render_environment(
     problems = Problems()
     rendering, expansions = expand_units(committed.name, rendering, workspace.driver_of, project, problems)
     problems.raise_any()
-    return RenderedEnvironment(environment, source, project, rendering, expansions, sources.at(source.commit), pinned)
+    source_project = sources.at(source.commit, declared.name)
+    return RenderedEnvironment(environment, source, project, rendering, expansions, source_project, pinned)
 
 
 def environments_needed(workspace: Workspace, rendered: RenderedEnvironment) -> frozenset[str]:

@@ -25,12 +25,11 @@ from nyl.engine.prepare.promotions import PromotionChangedError, recorded_source
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source, check_snapshot_source, decide_source, promoted_source, watch_sources
 from nyl.engine.prepare.states import States, selected_environments
-from nyl.engine.prepare.workspace import Workspace, project_secrets
+from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import Identity
 from nyl.git.history import is_ancestor
 from nyl.git.worktree.status import WorktreeSnapshot, capture
 from nyl.project.resources import Environment, EnvironmentSource
-from nyl.project.secrets import SecretsProvider
 from nyl.project.units import RenderedUnit
 from nyl.state.model.promotions import PromotionRecord
 
@@ -71,11 +70,6 @@ class Invocation(Struct, dict=True):
     def states(self) -> States:
         """The state stores. They are checked for unpublished local work once per invocation."""
         return States(self.workspace)
-
-    @cached_property
-    def secrets(self) -> SecretsProvider:
-        """The project's secrets provider, which reads a secret only when a unit needs it."""
-        return project_secrets(self.workspace)
 
     def load_policies(self) -> "PolicySet | None":
         """Return any policies in force. The first call may fetch. Raises NylError if they are unreadable."""

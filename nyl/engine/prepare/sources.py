@@ -113,6 +113,8 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
     remote = SourceRemote(workspace)
     if remote.is_embedded:
         return
+    if workspace.config.secrets.uses_sops:
+        remote.watch([remote.default_pattern, *remote.branch_names])  # `SecretsFile` looks there for newer secrets
     for environment in environments:
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else _protected_patterns(remote, environment))

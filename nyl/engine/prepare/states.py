@@ -13,6 +13,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.sentences import Sentence, command, preview_command
+from nyl.core.structs import replace
 from nyl.core.text import enumerated, is_name
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import Selection, select_environments
@@ -499,7 +500,8 @@ def selected_environments(workspace: Workspace, selection: Selection) -> tuple[E
 
 def preview_environment(name: str, record: PreviewRecord) -> Environment:
     """Return the environment that a record describes."""
-    return build_preview(name, record.labels, record.spec, Location("state.yaml"), record.source_commit)
+    environment = build_preview(name, record.labels, record.spec, Location("state.yaml"), record.source_commit)
+    return replace(environment, template=record.template)
 
 
 def _open_previews(workspace: Workspace, names: Iterable[str]) -> None:

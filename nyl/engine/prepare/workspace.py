@@ -25,7 +25,7 @@ from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
 from nyl.git.worktree.clones import Clones
 from nyl.git.worktree.status import worktree_changes
-from nyl.project.config import FILE_NAME, ProjectConfig, load_config
+from nyl.project.config import FILE_NAME, ProjectConfig, SecretsProviderKind, load_config
 from nyl.project.files.paths import local_path
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.loading.discovery import Discovery, Project
@@ -77,6 +77,8 @@ class Workspace:
         """The claims of every environment's units, by commit. The runs of all environments check the same ones."""
         self.stored_secrets: set[str] = set()
         """The GitHub secrets in the state documents read so far. This job may not have their variables."""
+        self.secrets_providers: dict[str | None, SecretsProvider] = {}
+        """The providers by `secrets_scope`, so that each reads its secrets once."""
         repository.signing.is_requested = lambda: self.config.sign_commits
         self.preview_path: str | None = None
         """The project's path in the state of the preview that is being removed. Its branch may have moved it."""
@@ -354,15 +356,41 @@ def commit_identity(workspace: Workspace, author: Identity | None) -> Identity:
     return identity
 
 
-def project_secrets(workspace: Workspace) -> SecretsProvider:
-    """Return the provider, which reads secrets only on demand."""
+def secrets_name(workspace: Workspace, environment: str) -> str:
+    """Return the name that selects an environment's secrets. The previews of a template share the template's."""
+    declared = workspace.worktree.environments.get(environment)
+    return declared.template if declared and declared.template else environment
+
+
+def secrets_scope(workspace: Workspace, environment: str | None) -> str | None:
+    """Return the `secrets_name`, or None if all environments share their secrets.
+
+    Outside an environment, as in `nyl render`, the user can select one with NYL_ENVIRONMENT.
+    """
+    config = workspace.config.secrets
+    if not config.has_placeholder and config.provider is not SecretsProviderKind.COMMAND:
+        return None
+    if environment is None:
+        return workspace.environ.get("NYL_ENVIRONMENT") or None
+    return secrets_name(workspace, environment)
+
+
+def project_secrets(workspace: Workspace, environment: str | None = None) -> SecretsProvider:
+    """Return an environment's provider, which reads secrets only on demand."""
+    config = workspace.config.secrets
+    environ = workspace.environ
+    scope = secrets_scope(workspace, environment)
+    if scope is not None:
+        config = config.of(scope)
+        environ = {**environ, "NYL_ENVIRONMENT": scope}
 
     def run(argv: Sequence[str], seconds: float) -> bytes:
         from nyl.units.commands.steps import ProjectPrograms
 
-        return ProjectPrograms(workspace.folder, workspace.environ, workspace.cancellation)(argv, seconds)
+        return ProjectPrograms(workspace.folder, environ, workspace.cancellation)(argv, seconds)
 
-    return secrets_provider(workspace.config.secrets, workspace.folder, workspace.environ, run, workspace.repository)
+    provider = secrets_provider(config, workspace.folder, environ, run, workspace.repository)
+    return workspace.secrets_providers.setdefault(scope, provider)
 
 
 def _no_project(cwd: Path, problem: str) -> NylError:

@@ -86,6 +86,8 @@ class Conclusion(Struct, frozen=True, dict=True):
     """Whether the run has --reapply."""
     fails_on_attestations: bool = False
     """Whether a current unit's failed attestation is an error."""
+    warnings: tuple[Diagnostic, ...] = ()
+    """Further warnings about the state in which the run leaves the units."""
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
@@ -257,6 +259,7 @@ class Conclusion(Struct, frozen=True, dict=True):
         diagnostics += self._with_source_options(attestations)
         recreations = recreation_warnings(self.prepared.units, self.resolutions, self.ledger)
         diagnostics += self._with_source_options(recreations)
+        diagnostics += self.warnings
         if self.only:
             diagnostics += self._with_source_options(former_incarnation_warnings(environment, rows))
         return diagnostics

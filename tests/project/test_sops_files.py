@@ -1,0 +1,54 @@
+"""Compare SOPS files without decrypting them."""
+
+import pytest
+
+from nyl.core.clock import Instant
+from nyl.project.sops_files import SopsFile, missing_changes, parse_sops_file
+from tests.support.worlds.sops import encrypt, set_secret, sops
+from tests.support.worlds.world import World
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("name", "text", "key"),
+    [
+        ("s.yaml", "# note\ndb: {password: old}\nother: 1\n", "db.password"),
+        ("s.json", '{"db": {"password": "old"}, "other": 1}', "db.password"),
+        ("s.env", "# note\nPASSWORD=old\nOTHER=1\n", "PASSWORD"),
+        ("s.ini", "other=1\n[db]\npassword=old\n", "db.password"),
+    ],
+)
+def test_only_a_new_value_is_a_change_even_with_a_new_data_key(tmp_path, name, text, key):
+    world = World(tmp_path)
+    encrypt(world, name, text)
+    before = parse_sops_file((world.project / name).read_bytes(), name)
+    set_secret(world, name, key, "new")
+    sops(world, "rotate", "--in-place", name)
+    after = parse_sops_file((world.project / name).read_bytes(), name)
+    assert (after.changed_keys(before), len(after.entries)) == ({key}, 2)
+    assert after.modified >= before.modified
+
+
+def test_version_contains_neither_a_ciphertext_nor_an_unencrypted_value():
+    file = parse_sops_file(b"a=ENC[AES256_GCM,data:Sb2A,iv:uauIa6zEmG,tag:420n,type:str]\nb=visible\n", "s.env")
+    assert file.versions(["a", "b", "c"]) == {"a": "uauIa6", "b": "unencrypted"}
+
+
+def test_invalid_file_is_empty():
+    assert parse_sops_file(b"a: [", "s.yaml") == SopsFile()
+
+
+@pytest.mark.parametrize(
+    ("base", "ours", "theirs", "is_missing"),
+    [
+        pytest.param(1, 1, 2, True, id="rotated upstream"),
+        pytest.param(2, 2, 1, True, id="reverted upstream"),
+        pytest.param(1, 2, 1, False, id="rollback"),
+        pytest.param(1, 2, 2, False, id="cherry-picked"),
+        pytest.param(1, 3, 2, False, id="hotfix with an earlier rotation"),
+        pytest.param(1, 2, 3, True, id="hotfix with a later rotation"),
+    ],
+)
+def test_missing_changes(base, ours, theirs, is_missing):
+    files = (SopsFile({"key": str(version)}, Instant(version)) for version in (base, ours, theirs))
+    assert bool(missing_changes(*files)) == is_missing
