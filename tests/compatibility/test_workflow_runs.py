@@ -80,6 +80,15 @@ def test_a_teardown_stops_the_stages_until_it_is_approved(world: World, github: 
     assert (github.gates, world.ran()) == (["dev", "staging"], ["old"]), github.log
 
 
+@pytest.mark.usefixtures("deployed")
+def test_nyl_operate_reapplies_and_tears_down(world: World, github: Hosting) -> None:
+    for operation, unit in (("reapply", "app"), ("teardown", "old")):
+        form = {"operation": operation, "environment": "dev", "unit": unit, "reason": "Test"}
+        assert github.dispatch("nyl-operate", **form), github.log
+
+    assert world.ran() == ["app", "old"]
+
+
 def test_nyl_preview_updates_the_releases_comment(world: World, github: Hosting, release: str) -> None:
     template(world).commit()
     head = service(world).commit(branch="change")
