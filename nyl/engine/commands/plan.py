@@ -1,7 +1,7 @@
 """`nyl plan`: preview a reconcile or a teardown, without taking the lease or writing state."""
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 
 from msgspec import Struct, field
@@ -205,25 +205,9 @@ class _Planner(Struct):
         """Return the state to plan against, or None for the stored one, and the warnings about it."""
         if self.assumed:
             return self.assumed.snapshot, self.assumed.warnings
-        return self._state_or_empty(environment) if self.request.preview else (None, ())
-
-    def _state_or_empty(self, environment: Environment) -> tuple[StateSnapshot, tuple[Diagnostic, ...]]:
-        """Read an environment's state, or return an empty one and a warning if it is missing."""
-        store = self.invocation.states.store(environment)
-        name = environment.name
-        try:
-            snapshot = store.read(cached=True)
-        except NylError as error:
-            if error.diagnostic.code is not Code.STATE_MISSING:
-                raise
-            if isinstance(error, NotInitialized):
-                self.uninitialized.add(name)
-            message = f"{error.diagnostic.message} This preview plans every unit. Terraform's state is not affected."
-            record = StateRecord(name, self.invocation.workspace.clock.now(), "", stored_location(environment.state))
-            warning = replace(error.diagnostic, message=message, severity=Severity.WARNING)
-            return StateSnapshot(name, "", "", record), (warning,)
-        store.check_project(snapshot)
-        return snapshot, ()
+        if not self.request.preview:
+            return None, ()
+        return _state_or_empty(self.invocation.states, environment, self.uninitialized.add)
 
     def _report(self, name: str, survey: Survey) -> Job[EnvironmentReport]:
         prepared = survey.prepared
@@ -339,6 +323,27 @@ def _obstacles(name: str, survey: Survey) -> dict[str, str]:
         elif not resolution.decision.readable:
             obstacles[unit] = Sentence(f"{name}/{unit} is {resolution.status.value}", reason and ": ", reason)
     return obstacles
+
+
+def _state_or_empty(
+    states: States, environment: Environment, on_uninitialized: Callable[[str], None] | None = None
+) -> tuple[StateSnapshot, tuple[Diagnostic, ...]]:
+    """Read an environment's state, or return an empty one and a warning if it is missing."""
+    store = states.store(environment)
+    name = environment.name
+    try:
+        snapshot = store.read(cached=True)
+    except NylError as error:
+        if error.diagnostic.code is not Code.STATE_MISSING:
+            raise
+        if on_uninitialized and isinstance(error, NotInitialized):
+            on_uninitialized(name)
+        message = f"{error.diagnostic.message} This preview plans every unit. Terraform's state is not affected."
+        record = StateRecord(name, states.workspace.clock.now(), "", stored_location(environment.state))
+        warning = replace(error.diagnostic, message=message, severity=Severity.WARNING)
+        return StateSnapshot(name, "", "", record), (warning,)
+    store.check_project(snapshot)
+    return snapshot, ()
 
 
 def _with_inputs(own: OwnInputs, row: UnitReport) -> UnitReport:
