@@ -58,10 +58,9 @@ def test_released_signatures_still_bind(release):
     assert list(broken(release)) == known
 
 
+@pytest.mark.linux
 def test_a_watch_reports_a_new_file(tmp_path):
     watch = released("nyl.git.worktree.watching", "watch")([tmp_path, tmp_path])
-    if watch is None:
-        pytest.skip("inotify is unavailable")
     assert watch.is_quiet()
     (tmp_path / "new").touch()
     assert not watch.is_quiet()
