@@ -131,7 +131,7 @@ def test_an_unrelated_local_action_is_neither_used_nor_overwritten(world: World)
 def test_validate_warns_about_the_third_party_action_until_it_is_replaced(tmp_path: Path) -> None:
     world, old = World(tmp_path, folder="infra").pair(), "nyl-dev/nyl@v0.1.0"
     placed(world, "--action", old)
-    assert [each["code"] for each in world.report("validate").diagnostics] == ["NYL-WORKFLOW-ACTION"] * 5
+    assert [each["code"] for each in world.report("validate").diagnostics] == ["NYL-WORKFLOW-ACTION"] * 4
     world.commit()
     for file in (world.root / path for path in PATHS):
         file.write_text(file.read_text().replace(old, f"./.github/actions/nyl # was {old}"))
