@@ -38,7 +38,7 @@ class MemoryRun(ReconcileRun):
         self._options, self._fail_fast = options, options.get("fail_fast", False)
         self._request = ReconcileRequest(Selection((prepared.name,)))
         self._outcome, self._warnings = RunOutcome(), []
-        self._logs = self._plan = None
+        self._logs = self._plan = self._rotations = None
         self._invocation = SimpleNamespace(load_policies=lambda: None)
         session.snapshot = resolver.ledger.snapshot
         self._transaction = SimpleNamespace(lease=lambda: nullcontext(session))
