@@ -77,6 +77,12 @@ class Forks:
             return fork.relation is Relation.CONTAINS
         return self._changes_ownership(former.unit, former.names, fork.base)
 
+    def rolls_back_removal(self, document: DesiredUnit, recorded: str) -> bool:
+        """Return whether the source is an ancestor of a recorded commit that no longer declares a unit."""
+        if self._fork(recorded).relation is not Relation.OLDER:
+            return False
+        return name_among(document, self._versions.units_at(recorded)) is None
+
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. A snapshot counts as its base."""
         repository = self._workspace.repository

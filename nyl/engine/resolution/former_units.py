@@ -41,7 +41,8 @@ def recall_former_units(
 ) -> dict[str, Resolution]:
     """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
     resolutions = {}
-    rolled_back = []
+    newer = _newer_units(prepared, ledger)
+    rolled_back = list(_unreleased_scripts(prepared, ledger, forks, newer))
     for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
@@ -55,7 +56,7 @@ def recall_former_units(
             continue
         if not forks.is_diverged(former.removed_at):
             rolled_back.append(name)
-    ledger.replacements = {name: _newer_units(prepared, ledger) for name in rolled_back}
+    ledger.replacements = dict.fromkeys(rolled_back, newer)
     # --reapply is how an operator runs such a unit as a new one.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
@@ -68,7 +69,7 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
     environment = ledger.snapshot.environment
     for name, newer in sorted(ledger.replacements.items()):
         resolution = resolutions[name]
-        has_run = ledger.observed_of(name) != ledger.restored[name]
+        has_run = ledger.observed_of(name) != ledger.restored.get(name, ledger.snapshot.observed.get(name))
         has_work = resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
         # A forward-only unit has its own warning.
         if has_run or has_work or resolution.is_skipped:
@@ -93,6 +94,28 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
         if may_exist(document, ledger.observed_of(name)) and not is_forward_only(document.spec):
             newer.append(name)
     return tuple(newer)
+
+
+def _unreleased_scripts(
+    prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, newer: Collection[str]
+) -> Iterator[str]:
+    """Yield the scripts that a rolled-back commit removed without releasing them, as when its run was cancelled."""
+    record = ledger.snapshot.environment_record
+    if record is None or not newer:
+        return
+    recorded = ledger.recorded
+    commits = {recorded[name].source_commit for name in newer}
+    # The stored ownership set predates a dead run that is only now imported.
+    is_outdated = not ledger.takeover.touched.isdisjoint(newer)
+    for name, unit in prepared.units.items():
+        may_have_left = name in recorded and (is_outdated or name not in record.ownership)
+        if not (may_have_left and unit.is_script):
+            continue
+        document = recorded[name]
+        if "teardown" in document.spec or is_forward_only(document.spec):
+            continue
+        if any(forks.rolls_back_removal(document, commit) for commit in commits):
+            yield name
 
 
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:

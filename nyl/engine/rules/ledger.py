@@ -88,7 +88,7 @@ class Ledger(Struct, dict=True):
     restored: dict[str, ObservedUnit] = {}
     """The results that this run took from the state's history, and did not obtain itself."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """Script whose receipt a rollback has restored -> the newer units that may have replaced it."""
+    """Removed script that a rollback declares again -> the newer units that may have replaced it."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""

@@ -193,6 +193,9 @@ class PipelineTeam:
             "reconcile", "-e", self._name(key), "--concurrency=1", *options, fault=fault, target=target
         )
         self._exit_codes[key] = outcome.code
+        # A released unit returns as a new one, so no failure is left to recover.
+        for _, name in outcome.units("released"):
+            system.model.recover(name)
         if self._is_routine and outcome.mentions("NYL-UNIT-MOVED"):
             raise ViolationError("blocked", "a routine change was treated as a move")
         if outcome.code == 0 or self._rightly_waits(key, outcome, options):

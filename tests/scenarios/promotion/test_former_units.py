@@ -4,6 +4,9 @@ import re
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from tests.support.faults.crashes import die_in
 from tests.support.process.processes import Invocation
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.pipeline import promote, settled
@@ -145,3 +148,15 @@ def test_a_rollback_runs_a_removed_script_whose_inputs_differ(world: World) -> N
     assert skipped(world.plan("--source", before)) == {}
     assert skipped(world.forget().reconcile("--source", before)) == {}
     assert world.ran() == ["job", "app"]
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_a_rollback_names_a_script_whose_replacement_was_interrupted(world: World, is_imported: bool) -> None:
+    release(world.unit("other", labels={"in": "dev"}))
+    before = world.git("rev-parse", "HEAD")
+    world.remove("units/job.yaml").unit("newer", labels={"in": "dev"})
+    world.unit("app", labels={"in": "dev"}, dependsOn=["newer"]).commit()
+    die_in(world, "after work on newer", "reconcile", "-e", "dev")
+    if is_imported:
+        world.nyl("recover", "-e", "dev")
+    assert skipped(world.reconcile("--source", before, exits=2)) == {"job": "error"}
