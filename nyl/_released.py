@@ -61,7 +61,7 @@ from nyl.units.publication.kubectl import Kubectl
 from nyl.units.publication.removal import await_removal
 from nyl.units.publication.waiting import ClusterObservation
 from nyl.units.terraform.analysis.evaluation import Scope
-from nyl.units.terraform.analysis.scan import _module_warnings, _moving_modules
+from nyl.units.terraform.analysis.scan import _module_warnings, _moving_modules, _summary
 
 
 def watch(folders: Iterable[Path]) -> Watch | None:
@@ -78,7 +78,11 @@ def builder_failure(what: str, result: ToolResult, unit: ResolvedUnit) -> Failed
 
 def module_warnings(scopes: Sequence[Scope], spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
     """Report remote state and remote modules that can change without a commit."""
-    return _module_warnings(scopes, _moving_modules(scopes), spec)
+    states = {state.name: state.location for scope in scopes for state in scope.module.remote_states.values()}
+    if states and not any(isinstance(entry, Mapping) and "rerun" in entry for entry in spec.get("dependsOn", ())):
+        problem = "The unit does not run again when outputs read through `terraform_remote_state` change"
+        yield _summary(problem, states, "add `dependsOn: [{unit: <producer>, rerun: true}]`")
+    yield from _module_warnings(_moving_modules(scopes))
 
 
 def show_plan(around: Surroundings, root: Path, checked: CheckedProject) -> Exit:

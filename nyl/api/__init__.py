@@ -4,7 +4,7 @@ Helpers for a driver's tests are in `nyl.api.testing`. All other modules of nyl 
 """
 
 from nyl.cli.main import main
-from nyl.core.diagnostics import Diagnostic
+from nyl.core.diagnostics import Diagnostic, Location
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.tool_result import ToolResult
 from nyl.units.claims import ABSENT, ClaimSource, ClaimsResources, with_serial
@@ -48,12 +48,14 @@ from nyl.units.outcomes import (
     VerifyOutcome,
     Waiting,
 )
+from nyl.units.source_analysis import AnalyzesSource, Link, Links, SourceAnalysis, UnitDirectory
 from nyl.units.source_tree import SourceTree
 from nyl.units.sources import SOURCE_SCHEMA, source_field
 
 __all__ = [
     "ABSENT",
     "SOURCE_SCHEMA",
+    "AnalyzesSource",
     "AwaitingApproval",
     "CancellationToken",
     "Capability",
@@ -72,6 +74,9 @@ __all__ = [
     "Inputs",
     "InspectOutcome",
     "Inspects",
+    "Link",
+    "Links",
+    "Location",
     "NativeCommand",
     "NativeOutcome",
     "NotApplied",
@@ -86,6 +91,7 @@ __all__ = [
     "ResourceAction",
     "ResourceChange",
     "RunsNatively",
+    "SourceAnalysis",
     "SourceField",
     "SourceTree",
     "Succeeded",
@@ -94,6 +100,7 @@ __all__ = [
     "TearsDown",
     "ToolResult",
     "Uncertain",
+    "UnitDirectory",
     "Unknown",
     "UsesSecrets",
     "Verified",

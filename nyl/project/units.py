@@ -191,7 +191,11 @@ class RenderedUnit(Struct, frozen=True):
     moved_from: str | None = None
     """The last name in `spec.movedFrom`."""
     derived: tuple[UnitAddress, ...] = ()
-    """The dependencies that the unit's Terragrunt files declare, as seen from its environment."""
+    """The units of the directories that the unit's files require, as seen from its environment."""
+    followed: tuple[UnitAddress, ...] = ()
+    """The units whose resources it reads. It runs again after them, but they do not enter its execution key."""
+    inferred: tuple[UnitAddress, ...] = ()
+    """The `followed` units that nothing else makes it depend on. It waits only if the same command deploys them."""
 
     @property
     def former_names(self) -> tuple[str, ...]:

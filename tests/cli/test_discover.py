@@ -46,7 +46,6 @@ def test_adopts_a_repository_without_a_project(world: World) -> None:
         "source": {"path": "live/app"},
         "deletionPolicy": "Retain",
         "env": {"optional": ["AWS_*"]},
-        "dependsOn": [{"unit": "net", "rerun": True}],
     }
     assert list(discover(world, "live/net")) == ["net"]
     assert yaml.safe_load(discover(world)["app"]["yaml"]) == app
@@ -183,14 +182,14 @@ def test_synonyms_in_atlantis_projects_are_one_environment(world: World) -> None
     assert settings(units["db"], "varFiles") == {"prod": [["db/prod.tfvars"]]}
 
 
-def test_an_exact_required_version_is_copied_but_a_version_file_is_not(world: World) -> None:
+def test_versions_are_not_copied_into_units(world: World) -> None:
     for name, version in {"old": "v1.5.7\r\n", "floating": "latest"}.items():
         world.write(f"{name}/main.tf", root(name)).write(f"{name}/.terraform-version", version)
     for name, constraint in {"exact": "= 1.8.0", "range": ">= 1.8.0"}.items():
         world.write(f"{name}/main.tf", root(name) + f'terraform {{ required_version = "{constraint}" }}\n')
     units = discover(world.write("app/main.tf", root("app")).write(".terraform-version", "1.9.0"))
     versions = {name: yaml.safe_load(unit["yaml"])["spec"].get("version") for name, unit in units.items()}
-    assert versions == {"old": None, "floating": None, "app": None, "exact": "1.8.0", "range": None}
+    assert versions == {"old": None, "floating": None, "app": None, "exact": None, "range": None}
 
 
 def test_a_module_with_a_local_module_in_a_submodule_is_ready(world: World) -> None:
@@ -357,3 +356,26 @@ def test_terragrunt_modules_and_stacks_get_no_units(world: World) -> None:
         "own": "ready",
         "typo": "disabled",
     }
+
+
+@pytest.mark.parametrize("trees", [{"shop": "prod", "tools": "sandbox"}, {"shop": "prod"}])
+def test_a_root_does_not_use_the_files_of_another_tree(world: World, trees) -> None:
+    for directory in ("shop/dns", "tools/ci"):
+        world.write(f"{directory}/main.tf", root(directory).replace(' bucket = "b"\n', "") + 'variable "size" {}')
+    for tree, name in trees.items():
+        world.write(f"{tree}/tfvars/{name}.tfvars", "size = 1")
+        world.write(f"{tree}/tfvars/{name}.tfbackend", f'bucket = "{name}"')
+    units = discover(world)
+    assert settings(units["dns"], "varFiles") == {"prod": [["shop/tfvars/prod.tfvars"]]}
+    assert "shop/" not in units["ci"]["yaml"]
+
+
+def test_a_terragrunt_unit_is_reviewed_like_a_plain_one(world: World) -> None:
+    variables = "".join(f'variable "{name}" {{}}\n' for name in ("token", "size", "region", "zone"))
+    world.write("module/main.tf", root("app") + variables + reads("unmanaged"))
+    world.write("root.hcl", 'inputs = { region = "a" }').write("app/terraform.tfvars", 'zone = "a"')
+    config = 'include { path = "../root.hcl" }\nterraform { source = "../module" }\ninputs = { size = 1 }'
+    text = discover(world.write("app/terragrunt.hcl", config))["app"]["yaml"]
+    assert yaml.safe_load(text)["spec"]["env"] == {"optional": ["AWS_*", "TF_VAR_token"]}
+    assert "no value in the repository: token." in text
+    assert "matches no unit" in text

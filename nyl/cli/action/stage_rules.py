@@ -4,7 +4,6 @@ The environments are divided into consecutive stages. `nyl.cli.action.stages` re
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
-from fnmatch import fnmatchcase
 from itertools import takewhile
 
 from nyl.core.codes import Code
@@ -15,11 +14,10 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated, suggest
 from nyl.engine.model.references import UnitGraph, cycle_of, dependency_order
 from nyl.engine.model.results import Report
+from nyl.engine.rules.stages import OTHERS, listed_stage, stage_words, unlisted_stage
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
-
-_OTHERS = "*"
 
 
 def release_branch(source: EnvironmentSource, release_branches: Collection[str]) -> str | None:
@@ -79,6 +77,31 @@ def stages_of(
     return [selected for stage in stages if (selected := [name for name in stage if name in names])]
 
 
+def producers_within(
+    limit: int,
+    lines: Sequence[str],
+    environments: Mapping[str, Environment],
+    required: Mapping[str, frozenset[str]],
+    wanted: Mapping[str, frozenset[str]],
+) -> dict[str, frozenset[str]]:
+    """Return the `required` producers, and those of the `wanted` ones that fit into `limit` stages."""
+    accepted = dict(required)
+    for name in sorted(wanted):
+        for producer in sorted(wanted[name] - required[name]):
+            extended = accepted | {name: accepted[name] | {producer}}
+            if stage_count(lines, environments, extended) <= limit:
+                accepted = extended
+    return accepted
+
+
+def stage_count(
+    lines: Sequence[str], environments: Mapping[str, Environment], producers: Mapping[str, Set[str]]
+) -> int:
+    """Return the number of stages that the workflows need. A promoted environment has none."""
+    merged = [name for name, environment in environments.items() if not environment.source.promotion_path]
+    return len(stages_of(merged, lines, environments, producers))
+
+
 def earlier_environments(environment: str, stages: Sequence[Sequence[str]]) -> list[str]:
     """Return the environments of the stages before this environment's."""
     return [name for stage in takewhile(lambda stage: environment not in stage, stages) for name in stage]
@@ -100,7 +123,7 @@ def check_passed(environment: str, unit: str, status: Report, branch: str | None
             NylError(each.code, each.message, each.fix, environment=environment) for each in target.diagnostics
         )
     needed = _with_dependencies(unit, target.graph)
-    changed = [row.unit for row in target.units if row.receipt != "current" and (unit == _OTHERS or row.unit in needed)]
+    changed = [row.unit for row in target.units if row.receipt != "current" and (unit == OTHERS or row.unit in needed)]
     if changed:
         deploy = replace(command("reconcile", behind[0]), branch=branch or "")
         raise NylError(
@@ -145,16 +168,13 @@ def order_stages(
     An unlisted environment takes the position of `*`, or else the last one, unless a consumer needs it earlier.
     A listed environment never moves forward; its consumers wait for it instead.
     """
-    patterns = [_words(line) for line in lines]
-    others = next((index for index, words in enumerate(patterns) if _OTHERS in words), len(patterns))
+    others = unlisted_stage(lines)
     order = dependency_order(producers)
     rank: dict[str, int] = {}
     for name in reversed(order):
-        listed = [
-            index for index, words in enumerate(patterns) if any(_matches(word, name, labels[name]) for word in words)
-        ]
+        listed = listed_stage(lines, name, labels[name])
         consumers = [rank[consumer] for consumer in rank if name in producers[consumer]]
-        rank[name] = listed[-1] if listed else min([others, *consumers])
+        rank[name] = min([others, *consumers]) if listed is None else listed
     positions: dict[str, tuple[int, int]] = {}
     for name in order:
         earlier = (positions[producer] for producer in producers[name])
@@ -167,8 +187,8 @@ def unknown_stage_names(lines: Sequence[str], environments: Collection[str]) -> 
 
     The default stages list alternative spellings. Those are accepted wherever a stage has more than one entry.
     """
-    defaults = {word for line in GitHubSettings().stages for word in _words(line)}
-    names = (word for words in map(_words, lines) for word in words if len(words) == 1 or word not in defaults)
+    defaults = {word for line in GitHubSettings().stages for word in stage_words(line)}
+    names = (word for words in map(stage_words, lines) for word in words if len(words) == 1 or word not in defaults)
     return [name for name in dict.fromkeys(names) if name not in environments and set(name).isdisjoint("*?[=")]
 
 
@@ -176,14 +196,14 @@ def production_environments(settings: GitHubSettings, labels: Mapping[str, Mappi
     """Return the environments of the last configured stage, and those that are named or labelled as production."""
 
     def listed(name: str, lines: Sequence[str]) -> bool:
-        return any(_matches(word, name, labels[name]) for line in lines for word in _words(line))
+        return listed_stage(lines, name, labels[name]) is not None
 
     last = settings.stages[-1]
     return [
         name
         for name in sorted(labels)
         if listed(name, [last, GitHubSettings().stages[-1]])
-        or (_OTHERS in _words(last) and not listed(name, settings.stages))
+        or (OTHERS in stage_words(last) and not listed(name, settings.stages))
     ]
 
 
@@ -193,12 +213,3 @@ def _with_dependencies(unit: str, graph: UnitGraph) -> set[str]:
         if node in needed:
             needed.update(edge.producer for edge in graph.edges if edge.consumer == node)
     return needed
-
-
-def _words(line: str) -> list[str]:
-    return line.partition("#")[0].replace(",", " ").split()
-
-
-def _matches(pattern: str, name: str, labels: Mapping[str, str]) -> bool:
-    key, separator, value = pattern.partition("=")
-    return labels.get(key) == value if separator else pattern != _OTHERS and fnmatchcase(name, pattern)

@@ -3,6 +3,7 @@
 When workflow runs overlap, a run waits for an older one and gives way to a newer one.
 """
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -24,6 +25,7 @@ from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import environment_named, state_of
 from nyl.engine.prepare.validation import ProjectCheck
 from nyl.engine.prepare.workspace import Workspace
+from nyl.github.actions import workflow_command
 from nyl.github.context import ActionsContext
 from nyl.project.scaffold.existing_workflows import generation_options
 from nyl.project.scaffold.workflow_check import github_files
@@ -31,6 +33,8 @@ from nyl.report.terminal import one_line
 from nyl.state.model.lease import LeaseAvailability, assess_lease
 from nyl.state.storage.errors import NotInitialized
 
+_STAGE_LIMIT = re.compile(rb"if: fromJSON\(steps\.\w+\.outputs\.stages[^)]*\)\[(\d+)\]")
+"""The condition with which a generated workflow fails if the project has more stages than it has jobs."""
 _BRANCHES = "refs/heads/"
 _FIRST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 15.0
@@ -63,12 +67,29 @@ def check_route(inputs: ActionInputs, process: Surroundings) -> None:
 def project_stages(lines: Sequence[str], names: Collection[str], process: Surroundings) -> list[list[str]]:
     """Return the stages of these environments in the current directory's project, which must be valid."""
     workspace = open_workspace(process)
-    return rules.stages_of(names, lines, workspace.worktree.environments, environment_producers(workspace))
+    environments = workspace.worktree.environments
+    producers = environment_producers(workspace)
+    stages = rules.stages_of(names, lines, environments, producers)
+    limits = (int(limit) for text in github_files(workspace.root).values() for limit in _STAGE_LIMIT.findall(text))
+    limit = min(limits, default=len(stages))
+    if len(stages) <= limit:
+        return stages
+    # A new remote state must not fail the workflow, so it orders its environments only if there is a stage to spare.
+    required = environment_producers(workspace, infers=False)
+    accepted = rules.producers_within(limit, lines, environments, required, producers)
+    for name in sorted(producers):
+        if omitted := sorted(producers[name] - accepted[name]):
+            text = (
+                f"{name} reads from {enumerated(omitted)}, but the workflows have too few stages to deploy it later. "
+                "Run `nyl update github` and commit the result."
+            )
+            write_out(f"{workflow_command('warning', text, title=Code.WORKFLOW_OUTDATED.value)}\n")
+    return rules.stages_of(names, lines, environments, accepted)
 
 
-def environment_producers(workspace: Workspace) -> Mapping[str, frozenset[str]]:
-    """Return the environments that each environment reads from."""
-    check = ProjectCheck.of_worktree(workspace)
+def environment_producers(workspace: Workspace, *, infers: bool = True) -> Mapping[str, frozenset[str]]:
+    """Return the environments that each environment reads from. See `ProjectCheck` for `infers`."""
+    check = ProjectCheck.of_worktree(workspace, infers=infers)
     for environment in workspace.worktree.environments.values():
         check.problems(environment)
     return check.dependencies()

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterator, Sequence
 
-from nyl.cli.action.stage_rules import stages_of, unknown_stage_names
+from nyl.cli.action.stage_rules import stage_count, unknown_stage_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, NylErrors, Problems, Severity
 from nyl.core.sentences import Sentence, command
@@ -48,10 +48,9 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
     if problems:
         raise NylErrors(NylError(each.code, each.message, each.fix, location=each.location) for each in problems)
     units = [unit for selected in check.units.values() for unit in selected.values()]
-    merged = [name for name, environment in environments.items() if not environment.source.promotion_path]
     may_cache = settings.cache_providers and not any(map(_runs_unmerged_code, environments.values()))
     return Usage(
-        stages=max(1, len(stages_of(merged, settings.stages, environments, check.dependencies()))),
+        stages=max(1, stage_count(settings.stages, environments, check.dependencies())),
         promotes=bool(project.promotion_paths),
         verifies=any(Capability.VERIFY in unit.driver.capabilities(unit.rendered.spec) for unit in units),
         caches_providers=may_cache and any(unit.rendered.kind in ("OpenTofu", "Terraform") for unit in units),

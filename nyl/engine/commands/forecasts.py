@@ -40,6 +40,7 @@ from nyl.engine.rules.execution_key import (
     rerun_reason,
     with_dependency_keys,
     with_dependency_runs,
+    with_followed_runs,
 )
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
@@ -184,7 +185,13 @@ class Previews(Struct):
 
     def _follows_unread_change(self, unit: CheckedUnit) -> bool:
         """Return whether a `dependsOn` producer runs first. It may change any value that the unit looks up."""
-        return any(self._forecast(unit.name, address).runs for address in unit.rendered.depends_on)
+        written = (address for address in unit.rendered.depends_on if address not in unit.rendered.inferred)
+        return any(self._forecast(unit.name, address).runs for address in (*written, *self._followed(unit)))
+
+    def _followed(self, unit: CheckedUnit) -> list[UnitAddress]:
+        """Return the producers whose resources a unit reads, except those that it goes ahead without."""
+        producers = self.survey.resolutions[unit.name].producers
+        return [address for address in unit.rendered.followed if address in producers]
 
     def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
@@ -205,6 +212,8 @@ class Previews(Struct):
             return forecast.key or ""
 
         spec = with_dependency_keys(spec, key_of)
+        uncertain = (address for address in self._followed(unit) if self._forecast(name, address).assumed)
+        assumed += [f"spec.dependsOn (result of {address})" for address in uncertain]
         observed = self.survey.ledger.observed_of(name)
         receipt = observed.receipt if observed else None
         forecasts = (self._forecast(name, address) for address in unit.rendered.derived)
@@ -212,6 +221,9 @@ class Previews(Struct):
         recorded = self.survey.ledger.desired_of(name)
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+        followed = {address: self._forecast(name, address).recorded for address in self._followed(unit)}
+        receipts = {address: producer.receipt for address, producer in followed.items() if producer}
+        inputs = with_followed_runs(inputs, key, receipt, receipts)
         decision = self._decide(name, key, reruns=self._reruns(unit, spec, inputs, receipt))
         runs = decision.status is DecisionStatus.READY
         self.forecasts[self._address(name)] = Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed))
@@ -246,7 +258,8 @@ class Previews(Struct):
         """Return whether a unit repeats its test, or a dependency with `rerun: true` runs after the unit's receipt."""
         if (wait := self.rows[unit.name].wait) and wait.repeats_test:
             return True
-        forecasts = {address: self._forecast(unit.name, address) for address in rerun_dependencies(spec)}
+        followed = (*rerun_dependencies(spec), *self._followed(unit))
+        forecasts = {address: self._forecast(unit.name, address) for address in followed}
         receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
         has_run = bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
         return has_run or any(forecast.runs for forecast in forecasts.values())
@@ -269,6 +282,7 @@ class Previews(Struct):
         """
         followed = (*rerun_dependencies(unit.rendered.spec), *(reference.producer for reference in unit.references))
         inputs = {address.seen_from(self.survey.prepared.name) for address in followed}
+        inputs.update(unit.rendered.followed)
         return [
             address
             for address, found in resolution.producers.items()

@@ -20,7 +20,7 @@ from nyl.engine.model.results import AttestationStatus
 from nyl.engine.prepare.inputs import worktree_source_tree
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, environment_named, selected_environments, state_of, stored_artifact
-from nyl.engine.prepare.units import uses_terragrunt
+from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
@@ -220,11 +220,14 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
     """
     environment = environment_named(workspace, name)
     rendering = workspace.worktree.render(environment)
-    if uses_terragrunt(rendering):
-        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+    if analyzes_sources(rendering.units.values(), workspace.driver_of):
+        from nyl.engine.prepare.derived.directories import DirectoryEdges
+        from nyl.engine.prepare.derived.resources import ResourceEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        derived = TerragruntEdges(workspace.worktree, worktree_source_tree(workspace), workspace.driver_of, workspace)
-        rendering = derived.add(environment, rendering)
+        sources = AnalyzedSources(workspace.worktree, worktree_source_tree(workspace), workspace.driver_of, workspace)
+        rendering = DirectoryEdges(sources).add(environment, rendering)
+        rendering = ResourceEdges(sources).add(environment, rendering)
     units = rendering.units
     edges = tuple(
         edge

@@ -41,7 +41,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, selected_environments, undeclared_warnings
-from nyl.engine.prepare.units import uses_terragrunt
+from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
@@ -407,16 +407,17 @@ def _removed_environment_warnings(states: States, deployed: Iterable[str]) -> It
 
 
 def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iterator[Diagnostic]:
-    """Report the Terragrunt directories without a unit in the commit under review, whatever the environments run."""
+    """Report the directories without a unit in the commit under review, whatever the environments run."""
     workspace = invocation.workspace
     proposal = request.source.proposal
-    if not any(uses_terragrunt(each.rendering) for each in invocation.rendered.values()):
+    units = [unit for each in invocation.rendered.values() for unit in each.rendering.units.values()]
+    if not analyzes_sources(units, workspace.driver_of):
         return
     from nyl.engine.discovery.missing_units import missing_unit_warnings
 
     if commit := invocation.snapshot_commit or (proposal.commit if proposal else workspace.head):
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-        yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree)
+        yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree, units)
 
 
 def _stops_teardown(row: UnitReport) -> bool:

@@ -1,6 +1,6 @@
 """`nyl validate`: check a project and its units' input files without reading state or contacting a remote."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 
 from nyl.core.codes import Code
@@ -9,10 +9,10 @@ from nyl.core.pointers import field_path
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ValidateRequest, select_environments
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
-from nyl.engine.prepare.content import MAIN, Content
+from nyl.engine.prepare.content import IF_DELETED, MAIN, Content
 from nyl.engine.prepare.declaration_checks import filter_warnings, unreadable_warnings
 from nyl.engine.prepare.inputs import check_lfs_inputs, select_inputs, worktree_source_tree
-from nyl.engine.prepare.units import CheckedUnit, declared_inputs, is_terragrunt
+from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, declared_inputs
 from nyl.engine.prepare.validation import ProjectCheck, claim_problems, declared_claimants, tree_problems
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.claims import duplicate_errors
@@ -178,7 +178,7 @@ class InputCheck:
             raise NylError(
                 Code.SOURCE_INPUT,
                 f"The source path {source.path} was not found in {self.content.description}.",
-                f"correct `{field}`, or commit the directory",
+                f"correct `{field}`, or commit the directory; {IF_DELETED}",
             )
 
 
@@ -195,13 +195,13 @@ def _commit(workspace: Workspace, revision: str) -> str:
 
 
 def _missing_unit_warnings(
-    workspace: Workspace, project: Project, inputs: "InputCheck", units: Iterable[RenderedUnit]
+    workspace: Workspace, project: Project, inputs: "InputCheck", units: Sequence[RenderedUnit]
 ) -> tuple[Diagnostic, ...]:
-    if not any(map(is_terragrunt, units)):
+    if not analyzes_sources(units, workspace.driver_of):
         return ()
     from nyl.engine.discovery.missing_units import missing_unit_warnings
 
-    return tuple(missing_unit_warnings(workspace, project, inputs.tree))
+    return tuple(missing_unit_warnings(workspace, project, inputs.tree, units))
 
 
 def _selector_warning(environment: Environment) -> Diagnostic:

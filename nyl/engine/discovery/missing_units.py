@@ -1,54 +1,80 @@
-"""Report the directories that `terragrunt run --all` deploys, but that no unit declares."""
+"""Report the directories that a driver could deploy, but that no unit declares."""
 
-import posixpath
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import PurePosixPath
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.sentences import Sentence, command
-from nyl.engine.prepare.terragrunt.sources import TerragruntSources
-from nyl.engine.prepare.units import is_terraform
+from nyl.engine.prepare.derived.sources import AnalyzedSources
+from nyl.engine.prepare.units import call_driver_hook, is_terraform, source_analysis
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
+from nyl.project.units import RenderedUnit
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES
-from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
-from nyl.units.terraform.analysis.terragrunt.exclusions import needs_no_unit
-from nyl.units.terraform.discovery import source_files
 
-_FIX = Sentence("run ", command("discover", write=True), ", delete the directory, or add it to .terragrunt-excludes")
+_LEAVE_OUT = "to leave a directory out, set `enabled: false` in its unit"
 
 
-def missing_unit_warnings(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[Diagnostic]:
-    """Yield NYL-UNIT-MISSING for each such directory. A disabled unit counts, because someone chose to disable it."""
-    files = source_files(tree)
-    configs = {posixpath.dirname(path): path for path in files if posixpath.basename(path) in UNIT_FILES}
-    missing = set(configs)
-    missing.difference_update(_enabled_directories(workspace, project, tree))
-    missing = {directory for directory in missing if not _is_in_other_project(project, tree, directory)}
-    # The next two steps evaluate every configuration and render every spec, which most runs can skip.
+def missing_unit_warnings(
+    workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
+) -> Iterator[Diagnostic]:
+    """Yield one NYL-UNIT-MISSING for all the directories that the drivers of `units` report."""
+    searches = {}
+    for unit in units:
+        analysis = source_analysis(unit, workspace.driver_of(unit))
+        if analysis is not None and analysis.undeclared is not None:
+            searches[analysis.undeclared] = unit
+    remaining = _declared_directories(workspace, AnalyzedSources(project, tree, workspace.driver_of, workspace))
+    declared: set[str] = set()
+
+    def lacks_unit(directory: str) -> bool:
+        # Most projects declare every directory in their first environment, so the others are rendered on demand.
+        while directory not in declared:
+            found = next(remaining, None)
+            if found is None:
+                return not _is_in_other_project(project, tree, directory)
+            declared.add(found)
+        return False
+
+    missing: dict[str, Location] = {}
+    for search, unit in searches.items():
+        missing.update(call_driver_hook(unit, "the undeclared neighbours", partial(search, tree, lacks_unit)))
     if missing:
-        missing.intersection_update(unit_directories(tree, files))
-    if missing:
-        from nyl.engine.discovery.units import existing_units
-
-        with suppress(NylError):  # validation reports a path outside the repository
-            missing.difference_update(unit.directory for unit in existing_units(project, tree))
-    for directory in sorted(missing):
-        if not needs_no_unit(tree, directory):
-            message = f"nyl does not deploy the Terragrunt directory {directory or '.'}, because it has no unit."
-            yield Diagnostic(Code.UNIT_MISSING, message, _FIX, Severity.WARNING, location=Location(configs[directory]))
+        yield _warning(missing, can_discover=any(map(is_terraform, searches.values())))
 
 
-def _enabled_directories(workspace: Workspace, project: Project, tree: SourceTree) -> Iterator[str]:
-    sources = TerragruntSources(project, tree, workspace)
+def _warning(missing: Mapping[str, Location], *, can_discover: bool) -> Diagnostic:
+    names = ", ".join(directory or "." for directory in sorted(missing))
+    cause = "it has no unit" if len(missing) == 1 else "they have no units"
+    fix: str = f"declare a unit for each directory; {_LEAVE_OUT}"
+    if can_discover:
+        fix = Sentence("run ", command("discover", write=True), f"; {_LEAVE_OUT}")
+    message = f"nyl does not deploy {names}, because {cause}."
+    return Diagnostic(Code.UNIT_MISSING, message, fix, Severity.WARNING, location=missing[min(missing)])
+
+
+def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
+    """Yield the directories of all units. A disabled or unselected unit counts, because someone chose to omit it."""
+    project = sources.project
+    enabled = set()
     for environment in project.environments.values():
-        for unit in filter(is_terraform, project.render_adding(environment, Problems()).units.values()):
-            with suppress(NylError):
-                yield sources.directory(unit)
+        for unit in project.render_adding(environment, Problems()).units.values():
+            enabled.add((environment.name, unit.location))
+            if (directory := sources.directory(unit)) is not None:
+                yield directory
+    for document in project.units:
+        selecting = [each for each in project.environments.values() if each.selects(document.labels)]
+        for environment in selecting or project.environments.values():
+            if (environment.name, document.location) in enabled:
+                continue
+            with suppress(NylError):  # validation reports an invalid unit once it is enabled
+                driver = workspace.kinds.driver(document.api_version, document.kind)
+                if hasattr(driver, "source_analysis") and (spec := project.spec_of(document, environment)):
+                    yield sources.directory_of(driver.source_analysis(spec).source, document.location)
 
 
 def _is_in_other_project(project: Project, tree: SourceTree, directory: str) -> bool:

@@ -67,10 +67,8 @@ def _printable(text: str) -> str:
 
 
 def _spec(unit: ProposedUnit) -> dict[str, Any]:
-    # The dependencies of a Terragrunt unit are read from its files on every run.
-    written = () if unit.spec.get("terragrunt") else unit.depends_on
-    entries = [{**_dependency(producer), "rerun": True} for producer in written]
-    entries += map(_dependency, unit.after)
+    # Remote states and Terragrunt's dependencies are read from the source on every run.
+    entries = list(map(_dependency, unit.after))
     spec = {field: value for field, value in unit.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}
 

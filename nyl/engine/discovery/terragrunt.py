@@ -10,19 +10,19 @@ from typing import Any
 
 from nyl.core.diagnostics import Location
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.configuration import RootVariables
-from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
+from nyl.units.terraform.analysis.terragrunt.config import strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
 from nyl.units.terraform.analysis.terragrunt.state import ALWAYS_PASSED, SET_VALUE, unset_state_variables
-from nyl.units.terraform.analysis.values import ANY, CLONE, is_known
+from nyl.units.terraform.analysis.values import ANY, CLONE
 from nyl.units.terraform.credentials import credential_variables
 from nyl.units.terraform.discovery import (
     PROGRAMS,
     SAMPLES,
     AdoptionProblem,
-    RootModule,
+    WrappedModule,
     detect_kind,
     review_ignored_files,
+    review_requirements,
 )
 from nyl.units.terraform.terragrunt.checks import (
     config_problems,
@@ -36,16 +36,14 @@ _PROVIDER = re.compile(r'\b(?:provider|backend)\s+"([\w-]+)"')
 _FUNCTION_SERVICES = {"get_aws_": "aws", "sops_": "sops"}
 
 
-class TerragruntRoot(RootModule):
+class TerragruntRoot(WrappedModule):
     """A Terragrunt unit with its local module. Its directory stands for its state, which `dependency` blocks read."""
 
     def __init__(
         self, tree: SourceTree, directory: str, program: str, spec: Mapping[str, Any], folder: str = ""
     ) -> None:
-        self.config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+        super().__init__(tree, directory, program, spec, folder)
         self.config.add_mentioned_files()
-        local = (source[2:] for source in self.config.sources if source.startswith(CLONE) and is_known(source))
-        super().__init__(tree, tree.resolve(next(local, directory)).path or directory, program, spec, folder)
         self._program = program
         self._state_variables = unset_state_variables(self.config, spec)
 
@@ -62,7 +60,8 @@ class TerragruntRoot(RootModule):
         return _state_of(self.config.directory)
 
     def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
-        """Yield the unit's dependencies."""
+        """Yield the unit's dependencies, and the states that its module reads."""
+        yield from super().remote_states()
         for each in self.config.dependencies:
             if each.is_enabled:
                 state = None if each.directory is None else _state_of(each.directory)
@@ -122,6 +121,7 @@ class TerragruntRoot(RootModule):
             problem = "nyl passes the absolute paths in `inputs` as relative ones, which may change resources once."
             yield AdoptionProblem(problem, "review the unit's first plan")
         yield from self._state_problems()
+        yield from review_requirements(self)
 
     def _state_problems(self) -> Iterator[AdoptionProblem]:
         for name in self._state_variables:

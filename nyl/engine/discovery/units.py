@@ -32,7 +32,6 @@ from nyl.units.terraform.discovery import (
     RootModule,
     review_ignored_files,
     review_module,
-    version_setting,
 )
 from nyl.units.terraform.inputs import unit_schema
 from nyl.units.terraform.layouts.deployments import Deployment
@@ -119,6 +118,8 @@ class StateProducer(Struct, frozen=True):
     is_placeholder: bool = False
     needs: tuple[str, ...] = ()
     """The dependencies of an existing unit, as `environment/unit`."""
+    backend_state: str | None = None
+    """The location that `terraform_remote_state` names. A Terragrunt unit's `state` is its directory."""
 
     def __str__(self) -> str:
         return f"{self.environment}/{self.unit}"
@@ -145,7 +146,6 @@ class Proposer(Struct, frozen=True):
         files = {"backendFiles": deployment.backend_files, "varFiles": deployment.var_files}
         spec: dict[str, Any] = {"source": {"path": self._path(directory)}, "deletionPolicy": "Retain"}
         spec |= {field: list(map(self._path, paths)) for field, paths in files.items() if paths}
-        spec |= version_setting(self.tree, directory, kind)
         if role is Role.TERRAGRUNT_UNIT:
             return self._propose_terragrunt(name, kind, deployment, {**spec, "terragrunt": True})
         spec |= {field: _over(defaults.get(field), value) for field, value in deployment.settings.items()}
@@ -177,7 +177,7 @@ class Proposer(Struct, frozen=True):
             wanted = credential_variables(used)
             reviews += self._review_admission(wanted)
             if not any(review.disables for review in reviews):
-                wanted += [f"TF_VAR_{each}" for each in root.unset_variables if each.isidentifier() and each.isascii()]
+                wanted += _unset_variables(root)
             if admitted := list(filter(self._is_admitted, wanted)):
                 spec["env"] = {**spec.get("env", {}), "optional": admitted}
         states = {environment: list(module.remote_states()) for environment, module in instances.items()}
@@ -192,6 +192,8 @@ class Proposer(Struct, frozen=True):
         reviews = [*deployment.problems, *root.problems(), *root.ignored_files(self.worktree)]
         if "env" not in defaults:
             reviews += self._review_admission(wanted)
+            if not any(review.disables for review in reviews):
+                wanted += [name for name in _unset_variables(root) if name not in wanted]
             if admitted := list(filter(self._is_admitted, wanted)):
                 spec["env"] = {"optional": admitted}
         elif missing := [entry for entry in wanted if not covers(_listed_variables(defaults["env"]), entry)]:
@@ -253,22 +255,29 @@ def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[Stat
     owners = []
     for unit in units:
         root = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
-        state = root(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder).state
+        module = root(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder)
         entries = (entry if isinstance(entry, Mapping) else {"unit": entry} for entry in unit.spec.get("dependsOn", ()))
         needs = tuple(f"{entry.get('environment', unit.environment)}/{entry['unit']}" for entry in entries)
         owners.append(
-            StateProducer(unit.environment, unit.name, state, unit.enabled, needs=needs if unit.enabled else ())
+            StateProducer(
+                unit.environment,
+                unit.name,
+                module.state,
+                unit.enabled,
+                needs=needs if unit.enabled else (),
+                backend_state=module.backend_state,
+            )
         )
     active = {(owner.unit, owner.state) for owner in owners if owner.enabled}
     return [owner for owner in owners if owner.enabled or (owner.unit, owner.state) not in active]
 
 
 def link_units(proposals: Sequence[ProposedUnit], existing: Sequence[StateProducer]) -> list[ProposedUnit]:
-    """Add `dependsOn`, and disable the units that share a state or depend on a disabled unit."""
+    """Find the dependencies, and disable the units that share a state or depend on a disabled unit."""
     owners: dict[str | None, list[StateProducer]] = defaultdict(list)
     for owner in (*existing, *(proposed for unit in proposals for proposed in _owners_of(unit))):
-        if owner.state is not None:
-            owners[owner.state].append(owner)
+        for state in {owner.state, owner.backend_state} - {None}:
+            owners[state].append(owner)
     graph = _Graph({str(owner): set(owner.needs) for owner in existing}, proposals)
     # The order that the repository declares comes first, so that it decides which dependency of a cycle is omitted.
     units = [graph.with_order(with_reviews(unit, _shared_states(unit, owners, proposals))) for unit in proposals]
@@ -299,9 +308,8 @@ def validation_reviews(unit: ProposedUnit, diagnostics: Iterable[Diagnostic]) ->
         root = unit.instances.get(diagnostic.environment or "")
         if root is None or diagnostic.unit != unit.name:
             continue
-        # An unpinned module behaves as it does in a manual run, and `link_units` reviews the remote states.
+        # An unpinned module behaves as it does in a manual run.
         accepted = {location for location, _ in root.remote_modules}
-        accepted |= {state.location for module in root.modules for state in module.remote_states.values()}
         is_error = diagnostic.severity is Severity.ERROR
         if is_error or diagnostic.location not in accepted:
             yield AdoptionProblem(diagnostic.message, diagnostic.fix, is_error)
@@ -321,7 +329,7 @@ class _Graph:
         self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
 
     def with_order(self, unit: ProposedUnit) -> ProposedUnit:
-        accepted, reviews = self._add(unit, unit.after)
+        accepted, reviews = self._add(unit, unit.after, is_written=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
     def with_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
@@ -337,18 +345,13 @@ class _Graph:
                 else:
                     fix = "if a unit manages that state, add it to spec.dependsOn with rerun: true"
                     reviews.append(AdoptionProblem(f"{block} {_unmatched(state, candidates)}.", fix, location=location))
-        everywhere = []
-        for producer in sorted(found.keys() - {unit.name}):
-            if found[producer] == set(unit.instances):
-                everywhere.append(producer)
-            else:
-                problem = f"The module reads the state of {producer} only in {', '.join(sorted(found[producer]))}."
-                reviews.append(AdoptionProblem(problem, "add a conditional entry to spec.dependsOn"))
-        accepted, omitted = self._add(unit, everywhere)
-        after = tuple(producer for producer in unit.after if producer not in accepted)
-        return replace(with_reviews(unit, (*reviews, *omitted)), depends_on=accepted, after=after)
+        everywhere = [name for name in sorted(found.keys() - {unit.name}) if found[name] == set(unit.instances)]
+        accepted, omitted = self._add(unit, everywhere, is_written=False)
+        return replace(with_reviews(unit, (*reviews, *omitted)), depends_on=accepted)
 
-    def _add(self, unit: ProposedUnit, producers: Iterable[str]) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
+    def _add(
+        self, unit: ProposedUnit, producers: Iterable[str], *, is_written: bool
+    ) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
         accepted = []
         reviews = []
         for producer in producers:
@@ -363,6 +366,8 @@ class _Graph:
             elif any(
                 other not in needs or (unit.is_selected and other in self._unselected) for other in edges.values()
             ):
+                if not is_written:
+                    continue  # nyl derives the dependency once that unit exists
                 problem = f"The dependency on {producer} was omitted, because that unit is not being generated."
                 reviews.append(AdoptionProblem(problem, "add it to spec.dependsOn once it exists"))
             else:
@@ -385,6 +390,10 @@ def _nodes(unit: ProposedUnit) -> list[str]:
 
 def _relative(node: str, origin: str) -> str:
     return node.removeprefix(f"{origin.partition('/')[0]}/")
+
+
+def _unset_variables(root: RootModule) -> list[str]:
+    return [f"TF_VAR_{name}" for name in root.unset_variables if name.isidentifier() and name.isascii()]
 
 
 def _over(default: Any, value: Any) -> Any:
@@ -411,7 +420,7 @@ def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
     # Placeholder names collide where the real workspaces do not, so they are not checked for conflicts.
     guessed = unit.has_placeholder_workspace
     return [
-        StateProducer(environment, unit.name, root.state, not guessed, guessed)
+        StateProducer(environment, unit.name, root.state, not guessed, guessed, backend_state=root.backend_state)
         for environment, root in unit.instances.items()
     ]
 

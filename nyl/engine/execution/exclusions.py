@@ -13,6 +13,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_units import CurrentDirectory
+from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit
 from nyl.units.driver import ExecutionContext
 from nyl.units.inputs import Exclusion
@@ -51,7 +52,7 @@ def excluded_dependency(open_context: OpenContext, prepared: PreparedEnvironment
         if exclusion is None or exclusion.is_certain:
             # A block that nyl could evaluate itself has already held its units.
             continue
-        if not exclusion.includes_dependencies or unit not in consumer.needs:
+        if not exclusion.includes_dependencies or UnitAddress(unit) not in consumer.required:
             continue
         place = plan_checkouts(prepared.contents[name], inputs)
         found = _evaluate(open_context, name, consumer.rendered.spec, place, "apply")

@@ -57,7 +57,7 @@ def _ran_against_former(consumer: CheckedUnit, producer: str, ledger: Ledger) ->
     if recorded is None or not _keeps_receipt(consumer.name, ledger):
         return False
     rerun_after = (each.seen_from(environment) for each in rerun_dependencies(consumer.rendered.spec))
-    if address in rerun_after:
+    if address in rerun_after or address in consumer.rendered.followed:
         # With `rerun: true`, `decide_rerun` runs the consumer again.
         return False
     # A consumer that has only now been made to depend on a new unit has lost nothing.

@@ -19,6 +19,10 @@ from nyl.git.worktree.clones import Clones
 from nyl.units.inputs import literal_glob
 from nyl.units.source_tree import SourceTree
 
+IF_DELETED = (
+    "if the unit is no longer needed, remove or disable it (its resources are kept only with `deletionPolicy: Retain`)"
+)
+"""Part of the fix for a unit whose files are missing."""
 MAIN = ""
 """Identifies the source commit. Other sources are identified by the pointers of their fields."""
 
@@ -93,7 +97,8 @@ class Content(Struct, frozen=True):
             paths.update(self._candidates_or_submodules(pattern) if submodules else self._candidates(pattern))
         if not paths:
             raise _input_error(
-                f"No files in {self.description} match {glob}.", "correct the path, or commit the missing files"
+                f"No files in {self.description} match {glob}.",
+                f"correct the path, or commit the missing files; {IF_DELETED}",
             )
         return tuple(self._matched(path, glob, submodules) for path in sorted(paths))
 

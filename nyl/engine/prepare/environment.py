@@ -28,10 +28,11 @@ from nyl.engine.prepare.units import (
     CheckedUnit,
     ReferenceScope,
     Renderings,
+    analyzes_sources,
     check_units,
     expand_units,
     expansion_errors,
-    uses_terragrunt,
+    requires_directories,
 )
 from nyl.engine.prepare.validation import path_errors
 from nyl.engine.prepare.workspace import Workspace, commit_identity, project_secrets, secrets_scope
@@ -48,6 +49,7 @@ from nyl.units.completion import Expansion
 from nyl.units.source_project import Incarnation, SourceProject
 
 if TYPE_CHECKING:
+    from nyl.engine.prepare.derived.resources import ResourceEdges
     from nyl.kubernetes.declared.session import RenderSession
     from nyl.kubernetes.inputs.sources import CarryFiles
     from nyl.kubernetes.model.index import Index, OwnerPlace
@@ -230,6 +232,7 @@ class SourceProjects:
         self._sessions: dict[tuple[str, str | None], RenderSession] = {}
         self._projects: dict[tuple[str, str | None], SourceProject] = {}
         self._branches: dict[tuple[str, str], Lock] = {}
+        self._resource_edges: dict[str, ResourceEdges] = {}
         self._opening = Lock()
 
     def at(self, commit: str, environment: str | None = None) -> SourceProject:
@@ -238,6 +241,18 @@ class SourceProjects:
         if key not in self._projects:
             self._projects[key] = self._project(*key)
         return self._projects[key]
+
+    def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
+        """Return the edges at a commit. Its environments share them, because each may search all the others."""
+        from nyl.engine.prepare.derived.resources import ResourceEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
+
+        edges = self._resource_edges.get(commit)
+        # The project at a commit changes when a preview is added to it.
+        if edges is None or edges.project is not project:
+            edges = ResourceEdges(AnalyzedSources.at(self._workspace, project, commit))
+            self._resource_edges[commit] = edges
+        return edges
 
     def close(self) -> None:
         """Close the readers of other repositories. They reopen on demand."""
@@ -357,13 +372,16 @@ def render_environment(
     )
     rendering = project.render(committed)
     pinned = None
-    if uses_terragrunt(rendering):
-        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+    if requires_directories(rendering, workspace.driver_of):
+        from nyl.engine.prepare.derived.directories import DirectoryEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        edges = TerragruntEdges.at(workspace, project, source.commit)
+        edges = DirectoryEdges(AnalyzedSources.at(workspace, project, source.commit))
         rendering = edges.add(environment, rendering)
         edges.problems.raise_any()
         pinned = edges.sources.pinned.get(environment.name)
+    if analyzes_sources(rendering.units.values(), workspace.driver_of):
+        rendering = sources.resource_edges(project, source.commit).add(environment, rendering)
     problems = Problems()
     rendering, expansions = expand_units(committed.name, rendering, workspace.driver_of, project, problems)
     problems.raise_any()
@@ -371,7 +389,9 @@ def render_environment(
     return RenderedEnvironment(environment, source, project, rendering, expansions, source_project, pinned)
 
 
-def environments_needed(workspace: Workspace, rendered: RenderedEnvironment) -> frozenset[str]:
+def environments_needed(
+    workspace: Workspace, rendered: RenderedEnvironment, *, inferred: bool = True
+) -> frozenset[str]:
     """Return the other environments that the units reference, ignoring invalid references."""
     needed: set[str] = set()
     for unit in rendered.rendering.units.values():
@@ -380,7 +400,8 @@ def environments_needed(workspace: Workspace, rendered: RenderedEnvironment) -> 
             producers = [reference.producer for reference in find_references(unit, driver.reference_fields)]
         except NylError:
             producers = []  # preparing the environment reports it
-        needed |= {address.environment for address in (*producers, *unit.depends_on) if address.environment is not None}
+        producers += [address for address in unit.depends_on if inferred or address not in unit.inferred]
+        needed |= {address.environment for address in producers if address.environment is not None}
     return frozenset(needed - {rendered.name})
 
 

@@ -11,6 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import Job, WorkerPool
 from nyl.engine.model.events import Step
+from nyl.engine.model.references import cycle_of
 from nyl.engine.model.requests import Selection, SourceChoice, order_environments
 from nyl.engine.prepare.declaration_checks import check_environment_readable
 from nyl.engine.prepare.environment import (
@@ -231,15 +232,22 @@ def open_invocation(
         except NylError as error:
             invocation.failures[declared.name] = error.about(environment=declared.name)
     invocation.states.batch(())
-    several = len(selected) > 1
-    invocation.producers = {
-        environment.name: environments_needed(workspace, rendered[environment.name])
-        if several and environment.name in rendered
-        else frozenset[str]()
-        for environment in selected
-    }
+    invocation.producers = _producers(invocation, [environment.name for environment in selected])
     invocation.order = order_environments(invocation.producers)
     return invocation
+
+
+def _producers(invocation: Invocation, selected: list[str]) -> dict[str, frozenset[str]]:
+    producers = dict.fromkeys(selected, frozenset[str]())
+    if len(selected) < 2:
+        return producers
+    for name, rendered in invocation.rendered.items():
+        producers[name] = environments_needed(invocation.workspace, rendered)
+    # The inferred dependencies of one commit have no cycle, but environments can run different commits.
+    if cycle_of(producers):
+        for name, rendered in invocation.rendered.items():
+            producers[name] = environments_needed(invocation.workspace, rendered, inferred=False)
+    return producers
 
 
 def _source(

@@ -12,7 +12,7 @@ from nyl.engine.prepare.declaration_history import DeclarationHistory
 from nyl.engine.prepare.inputs import select_inputs
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import allowed_tips
-from nyl.engine.prepare.units import CheckedUnit, expand_units, inputs_of, is_terragrunt
+from nyl.engine.prepare.units import CheckedUnit, analyzes_sources, expand_units, inputs_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.ancestry import UnitVersion
 from nyl.engine.rules.execution_key import keyed_spec
@@ -99,19 +99,22 @@ class UnitVersions:
         return expand_units(environment.name, rendering, self._workspace.driver_of, project, problems)[0].units
 
     def _link(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Return the units with the dependencies that their Terragrunt files declare."""
+        """Return the units with the dependencies that their drivers derive."""
         units = self.units_at(commit)
         workspace = self._workspace
-        if not any(map(is_terragrunt, units.values())):
+        if not analyzes_sources(units.values(), workspace.driver_of):
             return units
-        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+        from nyl.engine.prepare.derived.directories import DirectoryEdges
+        from nyl.engine.prepare.derived.resources import ResourceEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
 
         project = workspace.partial_project_at(commit)
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
         environment = self._environment_in(project)
         assert environment is not None
-        edges = TerragruntEdges(project, tree, workspace.driver_of, repository=workspace.repository)
-        return edges.add(environment, Rendering(units)).units
+        sources = AnalyzedSources(project, tree, workspace.driver_of, repository=workspace.repository)
+        rendering = DirectoryEdges(sources).add(environment, Rendering(units))
+        return ResourceEdges(sources).add(environment, rendering).units
 
     def _environment_in(self, project: Project) -> Environment | None:
         return next((project.environments[name] for name in self._names if name in project.environments), None)

@@ -44,6 +44,7 @@ from nyl.units.source_project import SourceProject
 if TYPE_CHECKING:
     from nyl.project.unreadable import Unreadable
     from nyl.state.model.documents import UnitIdentity
+    from nyl.units.source_analysis import AnalyzesSource, SourceAnalysis
 
 T = TypeVar("T")
 
@@ -72,6 +73,11 @@ class CheckedUnit(Struct, frozen=True):
     def name(self) -> str:
         """The unit's name."""
         return self.rendered.name
+
+    @property
+    def required(self) -> frozenset[UnitAddress]:
+        """The producers without which the unit cannot run: all but the inferred ones."""
+        return self.foreign.union(map(UnitAddress, self.needs)).difference(self.rendered.inferred)
 
     @property
     def is_script(self) -> bool:
@@ -212,9 +218,24 @@ def is_terragrunt(unit: RenderedUnit) -> bool:
     return is_terraform(unit) and bool(unit.spec.get("terragrunt"))
 
 
-def uses_terragrunt(rendering: Rendering) -> bool:
-    """Return whether an environment has a Terragrunt unit. No other one imports the code that reads their files."""
-    return any(map(is_terragrunt, rendering.units.values()))
+def source_analysis(unit: RenderedUnit, driver: Driver) -> "SourceAnalysis | None":
+    """Return the functions with which a driver analyzes a unit's source, if it has any."""
+    if not hasattr(driver, "source_analysis"):
+        return None
+    return call_driver_hook(
+        unit, "the dependencies", partial(cast("AnalyzesSource", driver).source_analysis, unit.spec)
+    )
+
+
+def analyzes_sources(units: Iterable[RenderedUnit], driver_of: Callable[[RenderedUnit], Driver]) -> bool:
+    """Return whether the driver of any unit analyzes its source. Other projects do not import the code for that."""
+    return any(hasattr(driver_of(unit), "source_analysis") for unit in units)
+
+
+def requires_directories(rendering: Rendering, driver_of: Callable[[RenderedUnit], Driver]) -> bool:
+    """Return whether the files of any unit can name directories that it depends on."""
+    analyses = (source_analysis(unit, driver_of(unit)) for unit in rendering.units.values())
+    return any(analysis and analysis.requires for analysis in analyses)
 
 
 def declared_inputs(unit: CheckedUnit) -> Inputs:
@@ -411,7 +432,7 @@ def _check_producers(
     references: dict[UnitAddress, list[Reference]] = {}
     for reference in unit.references:
         references.setdefault(reference.producer.seen_from(environment.name), []).append(reference)
-    for address in sorted({UnitAddress(need) for need in unit.needs} | unit.foreign, key=str):
+    for address in sorted(unit.required, key=str):
         nameable = targets.nameable
         producers = nameable.others(address.environment) if address.environment else targets.own
         if producers is None or address.unit not in producers:

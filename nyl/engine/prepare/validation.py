@@ -20,6 +20,7 @@ from nyl.engine.prepare.units import (
     KnownUnits,
     ReferenceScope,
     Renderings,
+    analyzes_sources,
     call_driver_hook,
     check_units,
     declared_inputs,
@@ -27,7 +28,7 @@ from nyl.engine.prepare.units import (
     expand_units,
     expansion_errors,
     inputs_of,
-    uses_terragrunt,
+    requires_directories,
 )
 from nyl.engine.rules.claims import Claimant, duplicate_errors
 from nyl.git.repository import Repository, own_place
@@ -43,7 +44,8 @@ from nyl.units.completion import Expansion
 from nyl.units.driver import Driver
 
 if TYPE_CHECKING:
-    from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+    from nyl.engine.prepare.derived.directories import DirectoryEdges
+    from nyl.engine.prepare.derived.resources import ResourceEdges
     from nyl.engine.prepare.workspace import Workspace
     from nyl.git.repository import Repository
     from nyl.units.source_tree import SourceTree
@@ -57,7 +59,7 @@ def problems_of(
     project: Project, folder: str, driver_of: DriverOf, tree: _Tree | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return all errors in a project. `folder` is its directory in the repository."""
-    check = ProjectCheck(project, folder, driver_of, tree)
+    check = ProjectCheck(project, folder, driver_of, tree, infers=False)
     environments = [project.environments[name] for name in sorted(project.environments)]
     return (
         tuple(problem for env in environments for problem in check.problems(env)) + check.cycle() + check.promotions()
@@ -67,8 +69,8 @@ def problems_of(
 class ProjectCheck:
     """Checks environments individually, then the dependencies between them.
 
-    The dependencies of Terragrunt units are read from `tree`, if it is given. With a workspace, their pinned sources
-    and submodules are fetched too.
+    Derived dependencies are read from `tree`, if it is given. With a workspace, pinned sources and submodules are
+    fetched too. `infers=False` skips the resources that units read, which never cause an error.
     """
 
     def __init__(
@@ -79,7 +81,10 @@ class ProjectCheck:
         tree: _Tree | None = None,
         workspace: "Workspace | None" = None,
         repository: "Repository | None" = None,
+        *,
+        infers: bool = True,
     ) -> None:
+        self._infers = infers
         self._tree = tree
         self._workspace = workspace
         self._repository = repository
@@ -93,12 +98,12 @@ class ProjectCheck:
         self._needs: dict[str, frozenset[str]] = {}
 
     @classmethod
-    def of_worktree(cls, workspace: "Workspace") -> Self:
+    def of_worktree(cls, workspace: "Workspace", *, infers: bool = True) -> Self:
         """Return the check that finds all dependencies in the working tree, and may fetch for that."""
         from nyl.engine.prepare.inputs import worktree_source_tree  # too slow to load in the pre-push hook
 
         tree = partial(worktree_source_tree, workspace)
-        return cls(workspace.worktree, workspace.project_folder, workspace.driver_of, tree, workspace)
+        return cls(workspace.worktree, workspace.project_folder, workspace.driver_of, tree, workspace, infers=infers)
 
     def problems(self, environment: Environment) -> tuple[Diagnostic, ...]:
         """Return an environment's rendering errors and the errors in its rendered units."""
@@ -112,7 +117,7 @@ class ProjectCheck:
         return (*rendering_problems.diagnostics, *problems.diagnostics)
 
     def warnings(self, environment: Environment) -> tuple[Diagnostic, ...]:
-        """Return an environment's warnings about templates and Terragrunt dependencies."""
+        """Return an environment's warnings about templates and derived dependencies."""
         return self._rendering(environment)[0].warnings
 
     def _check_units(self, environment: Environment, problems: Problems) -> Mapping[str, CheckedUnit]:
@@ -178,8 +183,7 @@ class ProjectCheck:
         if environment.name not in self._renderings:
             problems = Problems()
             rendered = self._project.render_adding(environment, problems)
-            if uses_terragrunt(rendered) and self._edges is not None:
-                rendered = self._edges.add(environment, rendered)
+            rendered = self._with_derived(environment, rendered)
             expanded, expansions = expand_units(environment.name, rendered, self._driver_of, self._project, problems)
             for error in expansion_errors(environment.name, expanded, expansions):
                 problems.add(error)
@@ -187,13 +191,29 @@ class ProjectCheck:
             self._expansions[environment.name] = expansions
         return self._renderings[environment.name]
 
-    @cached_property
-    def _edges(self) -> "TerragruntEdges | None":
-        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
-
+    def _with_derived(self, environment: Environment, rendering: Rendering) -> Rendering:
         if self._tree is None:
-            return None
-        return TerragruntEdges(self._project, self._tree(), self._driver_of, self._workspace, self._repository)
+            return rendering
+        if requires_directories(rendering, self._driver_of):
+            rendering = self._directory_edges.add(environment, rendering)
+        if self._infers and analyzes_sources(rendering.units.values(), self._driver_of):
+            rendering = self._resource_edges.add(environment, rendering)
+        return rendering
+
+    @cached_property
+    def _directory_edges(self) -> "DirectoryEdges":
+        from nyl.engine.prepare.derived.directories import DirectoryEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
+
+        assert self._tree is not None
+        sources = AnalyzedSources(self._project, self._tree(), self._driver_of, self._workspace, self._repository)
+        return DirectoryEdges(sources)
+
+    @cached_property
+    def _resource_edges(self) -> "ResourceEdges":
+        from nyl.engine.prepare.derived.resources import ResourceEdges
+
+        return ResourceEdges(self._directory_edges.sources)
 
     def _others(self, name: str) -> KnownUnits | None:
         environment = self._project.declared.get(name)

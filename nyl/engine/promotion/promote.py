@@ -390,7 +390,7 @@ def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
         resolution = survey.resolutions[unit.name]
         if resolution.status is DecisionStatus.HELD or resolution.is_skipped:
             continue
-        for address in sorted(unit.foreign, key=str):
+        for address in sorted(unit.foreign & unit.required, key=str):
             references = (reference for reference in unit.references if reference.producer == address)
             if obstacle := foreign.lasting_obstacle(address, references):
                 yield _undeployable(survey, unit, obstacle)

@@ -15,7 +15,7 @@ from nyl.engine.model.references import Dependent, cycle_of, dependents_of
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.recorded_names import RecordedNames
 from nyl.engine.prepare.states import States
-from nyl.engine.prepare.units import is_terraform, uses_terragrunt
+from nyl.engine.prepare.units import is_terraform, requires_directories
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.attempts import last_success, may_exist, producers_of
 from nyl.engine.rules.declarations import RecordedKinds, policy_of
@@ -183,7 +183,7 @@ class ForeignDependents(Struct, dict=True):
         return _references_to(state, self.environment, unit, names=names, identify=self.identify)
 
     def _declared_readers(self, unit: str) -> Iterator[Dependent]:
-        """Yield the declared Terragrunt units of other environments that name the unit's directory."""
+        """Yield the declared units of other environments that name the unit's directory."""
         workspace = self.states.workspace
         own = self._names.get(self.environment)
         document = own.state.desired.get(unit) if own else None
@@ -193,12 +193,13 @@ class ForeignDependents(Struct, dict=True):
         if _directory_of(document) is None:
             return
         project = workspace.partial_project_at(commit)
-        others = self._others_with_terragrunt(project)
+        others = self._others_with_directory_links(project)
         if not others:
             return
-        from nyl.engine.prepare.terragrunt.edges import TerragruntEdges
+        from nyl.engine.prepare.derived.directories import DirectoryEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        edges = TerragruntEdges.at(workspace, project, commit)
+        edges = DirectoryEdges(AnalyzedSources.at(workspace, project, commit))
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
@@ -206,12 +207,12 @@ class ForeignDependents(Struct, dict=True):
                 if UnitAddress(unit, self.environment) not in reader.derived:
                     yield Dependent(reader.name, other.name, directory=directory)
 
-    def _others_with_terragrunt(self, project: Project) -> list[Environment]:
+    def _others_with_directory_links(self, project: Project) -> list[Environment]:
         found = []
         for name, environment in sorted(project.declared.items()):
             if name == self.environment:
                 continue
-            if uses_terragrunt(project.render_adding(environment, Problems())):
+            if requires_directories(project.render_adding(environment, Problems()), self.states.workspace.driver_of):
                 found.append(environment)
         return found
 
@@ -280,7 +281,7 @@ def recorded_needs(
 
 
 def declared_readers(workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit) -> list[Dependent]:
-    """Return the declared Terragrunt units that name the directory of a leaving unit of their own environment."""
+    """Return the declared units that name the directory of a leaving unit of their own environment."""
     named = {name: unit.rendered.spec.get(DEPENDENCY_DIRECTORIES, ()) for name, unit in prepared.units.items()}
     if not any(named.values()):
         return []

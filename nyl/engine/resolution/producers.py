@@ -103,6 +103,8 @@ class Unavailable(Struct, frozen=True):
     """The step that makes a producer in another environment readable, if waiting does not."""
     is_lasting: bool = False
     """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
+    is_selected: bool = False
+    """Whether this invocation deploys or plans the producer's environment too."""
 
     @classmethod
     def until_run(cls, producer: str, why: str) -> "Unavailable":
@@ -203,7 +205,7 @@ class ForeignProducers(Struct, dict=True):
             return self._find_in(environment, names, address, outcome)
         obstacle = outcome.obstacle(address.unit)
         if obstacle:
-            return Unavailable(obstacle)
+            return Unavailable(obstacle, is_selected=True)
         return _unreadable(environment, names)
 
     def _find_in(
@@ -222,7 +224,7 @@ class ForeignProducers(Struct, dict=True):
             # A removed unit waits for its teardown, which says nothing about its receipt.
             awaits_teardown = document is not None and self._has_left(document)
             if not awaits_teardown:
-                return Unavailable(obstacle)
+                return Unavailable(obstacle, is_selected=True)
         # Otherwise the consumer would be told to wait for a receipt that never comes.
         if document is None and self._was_removed(names, address.unit):
             return _removed(address, environment)

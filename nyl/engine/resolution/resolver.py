@@ -55,7 +55,12 @@ from nyl.engine.rules.decision import (
     permit_unevaluated,
 )
 from nyl.engine.rules.drift import drift_of
-from nyl.engine.rules.execution_key import as_last_executed, with_dependency_keys, with_dependency_runs
+from nyl.engine.rules.execution_key import (
+    as_last_executed,
+    with_dependency_keys,
+    with_dependency_runs,
+    with_followed_runs,
+)
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import Consent
@@ -324,7 +329,7 @@ class Resolver:
         name = unit.name
         producers = self._producers(unit)
         self.ledger.dependencies[name] = dependencies_of(unit, producers.values())
-        self._awaited[name] = {need for need in unit.needs if isinstance(producers[UnitAddress(need)], Unavailable)}
+        self._awaited[name] = {need for need in unit.needs if isinstance(producers.get(UnitAddress(need)), Unavailable)}
         missing = _why_unavailable(producers)
         promotion_error = self._promotions.missing_error(unit)
         if promotion_error is not None:
@@ -633,6 +638,8 @@ class Resolver:
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived)
         inputs = with_dependency_runs(inputs, spec, lambda address: producer_at(address).receipt)
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+        followed = {each: producer_at(each).receipt for each in unit.rendered.followed if each in producers}
+        inputs = with_followed_runs(inputs, key, receipt, followed)
         return _Evaluation(policy, key, spec, inputs, provenance, completion.readiness, values)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
@@ -644,7 +651,21 @@ class Resolver:
             found[address] = _with_warning(self.ledger.snapshot.environment, unit, address, self._foreign(address))
         for address in {requirement.producer for requirement in unit.requirements}:
             found[address] = self._attested_producer(unit, address, found[address])
+        for address in unit.rendered.inferred:
+            producer = found[address]
+            # The unit's tool reads the resource itself, so it needs no receipt. It runs again after the next one.
+            if isinstance(producer, Unavailable) and not self._deploys(address, producer):
+                del found[address]
         return found
+
+    def _deploys(self, address: UnitAddress, producer: Unavailable) -> bool:
+        """Return whether this command is meant to make a producer current."""
+        selected = self._rules.selected
+        if address.environment is not None:
+            return producer.is_selected and selected is None
+        if self.resolutions[address.unit].status is DecisionStatus.HELD:
+            return False
+        return selected is None or address.unit in selected
 
     def _attested_producer(
         self, unit: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable

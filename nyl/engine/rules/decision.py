@@ -124,6 +124,13 @@ class RunRules(Struct, frozen=True):
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
     """The units that may repeat an outdated test, or None for all."""
+    planned: frozenset[str] | None = None
+    """The units selected with --unit in a plan."""
+
+    @property
+    def selected(self) -> frozenset[str] | None:
+        """The units that --unit selects for a run or a plan, or None for all."""
+        return self.planned if self.only is None else self.only
 
     def may_retest(self, unit: str) -> bool:
         """Return whether a unit may repeat an outdated test."""

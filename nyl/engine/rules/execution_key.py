@@ -4,6 +4,7 @@ See docs/concepts/how-nyl-works.md.
 """
 
 import json
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
@@ -90,6 +91,24 @@ def with_dependency_runs(
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
 
 
+def with_followed_runs(
+    inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
+) -> InputRecord:
+    """Add the run that last executed each producer whose resources a unit reads. `key` is the unit's execution key.
+
+    A receipt does not name a producer that nyl has linked only since, as after an upgrade. The unit read the resource
+    anyway, so the receipt is still right if the producer had finished by then.
+    """
+    runs = {}
+    for address, producer in producers.items():
+        if receipt is not None and receipt.execution_key == key:
+            is_new_link = str(address) not in (receipt.dependency_runs or {})
+            if is_new_link and producer.finished_at.ns <= receipt.started_at.ns:
+                continue
+        runs[str(address)] = producer.run
+    return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
+
+
 def as_last_executed(
     driver: Driver,
     resolved_spec: Mapping[str, Any],
@@ -132,9 +151,10 @@ def without_reruns(resolved_spec: Mapping[str, Any], keys: Collection[str]) -> M
 
 def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
     """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
-    # Names are not compared, because a dependency may have been renamed.
-    known = set((receipt.dependency_runs or {}).values()) if receipt else set()
-    names = [name for name, run in inputs.dependency_runs.items() if run not in known]
+    recorded = (receipt.dependency_runs or {}) if receipt else {}
+    # A dependency may have been renamed, so a new name alone does not count. One run can execute several of them.
+    new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
+    names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
     return f"{enumerated(names)} ran again" if names else ""
 
 

@@ -216,6 +216,7 @@ def finish_survey(
         reapplied=reapplied,
         repairs=start.planning,
         local=invocation.workspace.is_local,
+        planned=only if start.planning else None,
         retested=only if start.planning else frozenset(),
     )
     resolver = resolve_environment(
@@ -273,8 +274,8 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:
-            for need in prepared.units[name].needs:
-                settings.setdefault(need, inputs.exclusion.setting)
+            for need in prepared.units[name].required - prepared.units[name].foreign:
+                settings.setdefault(need.unit, inputs.exclusion.setting)
     return settings
 
 

@@ -1,16 +1,17 @@
 """Warn about the files under `.github`: an action location that is not nyl's, and tools that jobs lack."""
 
+import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.project.config import SecretsProviderKind
 from nyl.project.files.trees import WholeTree
-from nyl.project.files.version_files import ReadFile, read_file, required_version
+from nyl.project.files.version_files import ListFiles, ReadFile, list_files, read_file, required_version
 from nyl.project.loading.discovery import Project
 from nyl.project.scaffold.ghcr import IMAGE_KIND, LOGIN_FIX, needs_ghcr_login
 from nyl.project.units import RenderedUnit
@@ -61,8 +62,11 @@ def workflow_warnings(source: Path | WholeTree) -> Iterator[Diagnostic]:
 def tool_warnings(source: Path | WholeTree, units: Iterable[RenderedUnit], project: Project) -> Iterator[Diagnostic]:
     """Yield a warning for each tool, version or login that a unit needs and the jobs evidently lack."""
     units = list(units)
-    read = partial(_read, source)
-    required = {need: unit.name for unit in units for need in _needs(unit, project, read)}
+    read = cache(partial(_read, source))
+    if read(SETUP_ACTION) is None:
+        return
+    files_in = cache(partial(_list, source))
+    required = {need: unit.name for unit in units for need in _needs(unit, project, read, files_in)}
     images = [unit.name for unit in units if unit.kind == IMAGE_KIND and needs_ghcr_login(unit.spec)]
     files = github_files(source) if required or images else {}
     texts = {path: content.decode(errors="replace") for path, content in files.items()}
@@ -109,10 +113,16 @@ def _read(source: Path | WholeTree, path: str) -> bytes | None:
     return source.read_many([path])[path] if entry and entry.is_regular else None
 
 
-def _needs(unit: RenderedUnit, project: Project, read: ReadFile) -> Iterator[tuple[str, str]]:
+def _list(source: Path | WholeTree, directory: str) -> list[str]:
+    if isinstance(source, Path):
+        return list_files(source, directory)
+    return [path for path, _ in source.under(directory) if posixpath.dirname(path) == directory]
+
+
+def _needs(unit: RenderedUnit, project: Project, read: ReadFile, files_in: ListFiles) -> Iterator[tuple[str, str]]:
     """Yield each tool that the unit needs and GitHub's runners may lack, with its version or ''."""
     if unit.kind in VERSION_INPUTS:
-        yield unit.kind, required_version(unit.kind, unit.spec, project.folder, read)
+        yield unit.kind, required_version(unit.kind, unit.spec, project.folder, read, files_in)
         if unit.spec.get("terragrunt"):
             yield "Terragrunt", ""
     env = unit.spec.get("env")

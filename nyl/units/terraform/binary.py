@@ -18,19 +18,29 @@ from contextlib import suppress
 from functools import cached_property, partial
 from itertools import chain, product
 from pathlib import Path
+from typing import Any
 from zipfile import BadZipFile, ZipFile
 
 from msgspec import Struct
 
 from nyl.core.canonical import digest
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tool_result import NOT_ON_PATH
-from nyl.project.files.version_files import VersionFile, nearest_version_file, read_file
+from nyl.project.files.version_files import (
+    VersionFile,
+    list_files,
+    module_version,
+    nearest_version_file,
+    read_file,
+)
 from nyl.units.commands.steps import interruption_reason, replace_private_json
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
+from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.inputs import SOURCE
 
 COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
@@ -151,7 +161,34 @@ class Binary(Struct, frozen=True, dict=True):
             return False
 
 
-def with_file_version(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> ResolvedUnit:
+def select_binary(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path
+) -> tuple[ResolvedUnit, Binary]:
+    """Return a unit with the `spec.version` that its files select, and its executable. Raises TerraformError."""
+    required = module_version(_PRODUCTS[program], list_files(folder, ""), partial(read_file, folder))
+    if required is not None and "version" not in unit.spec:
+        pinned = replace(unit, spec={**unit.spec, "version": required.version})
+        try:
+            return pinned, find_binary(program, pinned, context, folder)
+        except TerraformError as error:
+            # The tool enforces the constraint itself, and may accept another version, as with an override file.
+            if not error.is_unusable_tool:
+                raise
+    unit = _with_file_version(program, unit, context, folder)
+    return unit, find_binary(program, unit, context, folder)
+
+
+def version_warnings(program: str, spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Iterator[Diagnostic]:
+    """Report a `spec.version` that contradicts the module's exact `required_version`."""
+    if "version" not in spec:
+        return
+    required = module_version(_PRODUCTS[program], tree.files(directory, recursive=False), tree.read)
+    if required is not None and required.version != spec["version"]:
+        message = f"`spec.version` is {spec['version']}, but {required.path} requires {program} {required.version}."
+        yield Diagnostic(Code.RESOURCE_INVALID, message, "remove `spec.version` to follow the module", Severity.WARNING)
+
+
+def _with_file_version(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path) -> ResolvedUnit:
     """Default `spec.version` to the module's version file. That file is an input, so the execution key covers it."""
     file = _version_file(program, context, folder)
     if file is None:

@@ -29,7 +29,6 @@ from nyl.units.terraform.analysis.configuration import (
     Module,
     RootVariables,
     automatic_var_files,
-    constant,
     is_local_source,
     read_backend_files,
     read_module,
@@ -39,10 +38,11 @@ from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import version_files
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, HclBlock
 from nyl.units.terraform.analysis.terragrunt import directories as terragrunt
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
 from nyl.units.terraform.analysis.terragrunt.exclusions import needs_no_unit
-from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
+from nyl.units.terraform.analysis.terragrunt.state import generated_backends
+from nyl.units.terraform.analysis.values import ANY, CLONE, Value, either, is_known, options, text
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
-from nyl.units.terraform.inputs import unit_schema
 from nyl.units.terraform.ownership import required_settings, state_name
 
 SAMPLES = frozenset({"example", "examples", "template", "templates", "fixtures", "testdata"})
@@ -141,18 +141,6 @@ def detect_kind(tree: SourceTree, directory: str) -> str | None:
     return "Terraform" if uses_hcp or b'"registry.terraform.io/' in lock else None
 
 
-def version_setting(tree: SourceTree, directory: str, kind: str) -> dict[str, str]:
-    """Return `spec.version` for an exact `required_version`, so that the setup action installs that version."""
-    program = PROGRAMS[kind]
-    blocks = read_module(tree, directory, program).of_type("terraform")
-    texts = [
-        str(constant(each.attributes["required_version"])) for each in blocks if "required_version" in each.attributes
-    ]
-    versions = (text.strip().lstrip("= v") for text in texts)
-    pattern = unit_schema(program)["properties"]["version"]["pattern"]
-    return next(({"version": version} for version in versions if re.search(pattern, version)), {})
-
-
 def fallback_kind(detected: Iterable[str | None], environ: Mapping[str, str], default: str = "Terraform") -> str:
     """Return the only kind that other modules use, else the only installed one, else `default`."""
     installed = {kind for kind, program in PROGRAMS.items() if shutil.which(program, path=environ.get("PATH"))}
@@ -172,18 +160,32 @@ def unit_names(directories: Collection[str], is_taken: Callable[[str], bool]) ->
 
 
 class RootModule:
-    """A root module as one unit runs it in one environment. `folder` is the project directory."""
+    """A root module as one unit runs it in one environment.
+
+    `folder` is the project directory. It is in `project_tree` if the module comes from a pinned source.
+    """
 
     def __init__(
-        self, tree: SourceTree, directory: str, program: str, spec: Mapping[str, Any], folder: str = ""
+        self,
+        tree: SourceTree,
+        directory: str,
+        program: str,
+        spec: Mapping[str, Any],
+        folder: str = "",
+        project_tree: SourceTree | None = None,
     ) -> None:
         self._spec = spec
         self._reads = FileReads(tree, directory, program)
-        self._project = DeclaredSource(tree, folder)
-        self.var_files = (*automatic_var_files(tree, directory), *map(self._project.locate, spec.get("varFiles", ())))
-        self._variables = RootVariables(spec, [(tree, path) for path in self.var_files])
+        self._project = DeclaredSource(project_tree or tree, folder)
+        files = [(tree, path) for path in automatic_var_files(tree, directory)]
+        files += [(self._project.tree, self._project.locate(path)) for path in spec.get("varFiles", ())]
+        self.var_files = tuple(path for _, path in files)
+        self._variables = RootVariables(spec, files)
         self.module = self._reads.module(directory)
-        self._scope = Scope(self.module, self._variables.value, self._variables.workspace, self._reads)
+        self._scope = Scope(self.module, self._value, self._variables.workspace, self._reads)
+
+    def _value(self, name: str, default: Value) -> Value:
+        return self._variables.value(name, default)
 
     @cached_property
     def _scopes(self) -> list[Scope]:
@@ -253,10 +255,15 @@ class RootModule:
     def unset_variables(self) -> list[str]:
         """The required input variables that have no value."""
         required = [name for name, variable in self.module.variables.items() if "default" not in variable.settings]
-        return sorted(name for name in required if self._variables.value(name, UNKNOWN) is UNKNOWN)
+        return sorted(name for name in required if self._value(name, UNKNOWN) is UNKNOWN)
 
     @property
     def state(self) -> str | None:
+        """The name by which other units refer to the module's state."""
+        return self.backend_state
+
+    @property
+    def backend_state(self) -> str | None:
         """The location of the module's state, or None if it is not known statically."""
         return self._locate(self.backend_type or "local", self.backend_settings, self._variables.workspace)
 
@@ -267,10 +274,10 @@ class RootModule:
 
     def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
         """Yield the address, source location and state location of each data source that reads another state."""
-        for scope in self._scopes:
+        for scope in _with_children(self._scope, skips_unused=True):
             for block in scope.module.of_type("data"):
                 is_remote_state = block.labels[:1] in (("terraform_remote_state",), ("tfe_outputs",))
-                if is_remote_state and scope.attribute(block, "count") != 0:
+                if is_remote_state and _may_have_instances(scope, block):
                     for frame in scope.instances(block, Frame((block.location.file,))):
                         yield ".".join(("data", *block.labels)), block.location, self._read_by(block, scope, frame)
 
@@ -292,6 +299,61 @@ class RootModule:
         return name if is_known(name) else None
 
 
+class WrappedModule(RootModule):
+    """The local module of the Terragrunt unit in `directory`, with the inputs and backend that Terragrunt gives it."""
+
+    def __init__(
+        self,
+        tree: SourceTree,
+        directory: str,
+        program: str,
+        spec: Mapping[str, Any],
+        folder: str = "",
+        project_tree: SourceTree | None = None,
+    ) -> None:
+        self.config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+        local = (source[2:] for source in self.config.sources if source.startswith(CLONE) and is_known(source))
+        module = tree.resolve(next(local, directory)).path or directory
+        # Terragrunt copies the unit's files into the module.
+        self._copied = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
+        super().__init__(tree, module, program, spec, folder, project_tree)
+
+    def _value(self, name: str, default: Value) -> Value:
+        value = either([default, ANY]) if self.config.unread else default
+        for _, get in self.config.blocks():
+            value = either(_input(inputs, name, value) for inputs in options(get("inputs") or {}))
+        if self._passes_variables:
+            value = either([value, ANY])
+        return super()._value(name, self._copied.value(name, value))
+
+    @cached_property
+    def _passes_variables(self) -> bool:
+        """Whether `extra_arguments` or a generated variable file may set any variable."""
+        for _, get in self.config.blocks("terraform", "extra_arguments"):
+            if get("required_var_files") or get("optional_var_files"):
+                return True
+            names = list(get("env_vars")) if isinstance(get("env_vars"), dict) else []
+            if any(word.startswith(("-var", "TF_VAR_", ANY)) for word in (*strings(get("arguments")), *names)):
+                return True
+        return any(".tfvars" in path for _, get in self.config.blocks("generate") for path in strings(get("path")))
+
+    @property
+    def backend_state(self) -> str | None:
+        """The location of the state according to `remote_state`, a generated backend block, or the module."""
+        generated = (each for _, get in self.config.blocks("generate") for each in generated_backends(get("contents")))
+        for kind, settings in (self.config.backend, *generated):
+            if kind:
+                return self._locate(kind, {**self.backend_settings, **settings}, self._variables.workspace)
+        return super().backend_state
+
+
+def _input(inputs: Value, name: str, default: Value) -> Value:
+    """Return the value that Terragrunt's `inputs` give a variable."""
+    if not isinstance(inputs, dict):
+        return ANY
+    return inputs.get(name, default if all(map(is_known, inputs)) else ANY)
+
+
 def review_module(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProblem]:
     """Yield the problems of one module, regardless of other units."""
     directory = root.module.directory
@@ -302,6 +364,11 @@ def review_module(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProble
         )
     if not root.module.syntax_errors:
         yield from _review_backend(root)
+    yield from review_requirements(root)
+
+
+def review_requirements(root: RootModule) -> Iterator[AdoptionProblem]:
+    """Yield what a module may lack when it runs, such as variables and credentials."""
     if unset := root.unset_variables:
         fix = "set spec.variables or spec.varFiles, or export TF_VAR_<name> and list it in spec.env.optional"
         yield AdoptionProblem(f"Required variables have no value in the repository: {', '.join(unset)}.", fix)
@@ -408,11 +475,17 @@ def _candidate_names(directory: str) -> list[str]:
     return ["-".join(parts[start:]) for start in reversed(range(len(parts)))] or ["root"]
 
 
-def _with_children(scope: Scope) -> Iterator[Scope]:
+def _with_children(scope: Scope, *, skips_unused: bool = False) -> Iterator[Scope]:
     yield scope
     for call in scope.module.of_type("module"):
+        if skips_unused and not _may_have_instances(scope, call):
+            continue
         for child in scope.children(call):
-            yield from _with_children(child)
+            yield from _with_children(child, skips_unused=skips_unused)
+
+
+def _may_have_instances(scope: Scope, block: HclBlock) -> bool:
+    return scope.attribute(block, "count") != 0 and scope.attribute(block, "for_each") not in ({}, [])
 
 
 def _local_path(settings: Mapping[str, Any], workspace: str) -> str:

@@ -39,9 +39,10 @@ from nyl.units.outcomes import (
     Verified,
     VerifyOutcome,
 )
+from nyl.units.source_analysis import SourceAnalysis
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import read_module
-from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.binary import TerraformError, version_warnings
 from nyl.units.terraform.changes import (
     ModuleDeclarations,
     ShownPlan,
@@ -65,6 +66,7 @@ from nyl.units.terraform.plans import (
 )
 from nyl.units.terraform.preflight import exposed_secrets, preflight
 from nyl.units.terraform.sensitive import mask_variables
+from nyl.units.terraform.source_analysis import source_analysis
 from nyl.units.terraform.withheld_inputs import check_withheld_inputs
 from nyl.units.terraform.workdir import Preparation, Purpose, Workdir, open_workdir, prepared, with_workspace
 from nyl.units.withheld import Preflight, Start
@@ -113,6 +115,10 @@ class TerraformDriver:
         """Return the unit's Terraform state, if its location is static."""
         return declared_state(self.program, spec, source)
 
+    def source_analysis(self, spec: Mapping[str, Any]) -> SourceAnalysis:
+        """Find remote states, Terragrunt's dependencies, and root modules without a unit."""
+        return source_analysis(spec, self.program)
+
     def check_before_start(self, start: Start, context: ExecutionContext) -> Preflight:
         """Check for withheld variables that would change the plan or select another state."""
         return preflight(self.program, start, context)
@@ -125,7 +131,8 @@ class TerraformDriver:
             from nyl.units.terraform.terragrunt.checks import spec_problems
 
             return [Diagnostic(Code.RESOURCE_INVALID, f"{problem}.", fix) for problem, fix in spec_problems(spec)]
-        return exposed_secrets(spec, partial(read_module, tree, directory, self.program), secrets)
+        exposed = exposed_secrets(spec, partial(read_module, tree, directory, self.program), secrets)
+        return [*exposed, *version_warnings(self.program, spec, tree, directory)]
 
     def plan(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Create a plan without locking the state."""

@@ -40,12 +40,11 @@ from nyl.units.terraform.binary import (
     PRIVATE,
     Binary,
     TerraformError,
-    find_binary,
     path_variable,
     planned_by,
     query_version,
+    select_binary,
     var_command,
-    with_file_version,
 )
 from nyl.units.terraform.inputs import SOURCE
 
@@ -355,8 +354,7 @@ def _prepare(
     data = directory / _DATA
     if os.path.lexists(data):  # committed by accident; it would select someone's backend and workspace
         remove(data)
-    unit = with_file_version(program, unit, context, directory)
-    binary = find_binary(program, unit, context, directory)
+    unit, binary = select_binary(program, unit, context, directory)
     workdir = Workdir(unit, context, binary, directory, data, _tool_variables(unit, context), _var_files(unit, context))
     workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.place("tool-bin")))
     if unit.spec.get("terragrunt"):

@@ -192,6 +192,4 @@ def test_validate_names_an_included_sibling_and_a_directory_that_a_variable_may_
 
     messages = [each["message"] for each in world.report("validate").diagnostics if each["code"] == "NYL-UNIT-MISSING"]
 
-    assert len(messages) == 2
-    assert "dev/base" in messages[0]
-    assert "dev/maybe" in messages[1]
+    assert messages == ["nyl does not deploy dev/base, dev/maybe, because they have no units."]

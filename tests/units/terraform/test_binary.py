@@ -196,3 +196,11 @@ def test_a_failing_shim_is_not_replaced_by_another_version(module: Module) -> No
 def test_a_program_that_does_not_report_its_version_is_rejected(module: Module, printed: str) -> None:
     module.tool(f"#!/bin/sh\nprintf '{printed}'\n")
     assert "does not print the JSON" in unfit(module.apply(size=1))
+
+
+@pytest.mark.tools
+def test_an_exact_required_version_selects_the_executable(module: Module, tmp_path: Path) -> None:
+    other = install(tmp_path / "other/terraform", tools.tofu())
+    module.admit(PATH=f"{other.parent}:{module.bin}:{SYSTEM_PATH}")
+    module.write(f'terraform {{ required_version = "= {module.version}" }}', "infra/db/version.tf")
+    assert module.apply(size=1) == Succeeded(versions={"terraform": module.version})

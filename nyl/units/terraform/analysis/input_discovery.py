@@ -25,17 +25,13 @@ def discover_inputs(
     root = tree.resolve(path).path
     if root is None:
         return DiscoveredInputs()
-    dependencies = (entry for entry in spec.get("dependsOn", ()) if isinstance(entry, Mapping))
     request = RootScan(
         program,
         path,
         root,
         declared=tuple(sorted(source.files)),
         listed=tuple(sorted(_data_files(source))) if "files" in spec else (),
-        spec={
-            "dependsOn": [{"rerun": entry["rerun"]} for entry in dependencies if "rerun" in entry],
-            "checkout": spec.get("checkout"),
-        },
+        spec={"checkout": spec.get("checkout")},
     )
     var_files = [(tree, file) for file in automatic_var_files(tree, root)]
     var_files += [(project.tree, project.locate(file)) for file in spec.get("varFiles", ())]

@@ -4,7 +4,6 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any
 from urllib.parse import parse_qs
 
 from nyl.core.codes import Code
@@ -53,7 +52,6 @@ def scan_root(
     module = reads.module(root)
     scope = Scope(module, variables.value, partial(_workspace, module, variables), reads)
     references = partial(_references, tree, request.program)
-    scopes: list[Scope] = []
     moving: Mapping[str, Location] = {}
     try:
         pruner = Pruner(references, module, variables.relevance, variables.workspace_relevance) if prunes else None
@@ -63,7 +61,7 @@ def scan_root(
         if prunes:  # Evaluating every argument in order resolves a long chain of references one link at a time.
             return scan_root(tree, request, variables, prunes=False)
         reads.unbounded.add(Location(root))
-    warnings = list(_module_warnings(scopes, moving, request.spec))
+    warnings = list(_module_warnings(moving))
     programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if _runs_program(block)]
     if programs:
         _add_program_files(reads, declared)
@@ -106,17 +104,8 @@ def _reads_data(block: HclBlock) -> bool:
     return block.type == "data" and _CONSTANT_DATA.isdisjoint(block.labels[:1])
 
 
-def _module_warnings(
-    scopes: Sequence[Scope], moving: Mapping[str, Location], spec: Mapping[str, Any]
-) -> Iterator[Diagnostic]:
-    """Report remote state and remote modules that can change without a commit, with one warning for each kind."""
-    states = {state.name: state.location for scope in scopes for state in scope.module.remote_states.values()}
-    if states and not any(isinstance(entry, Mapping) and "rerun" in entry for entry in spec.get("dependsOn", ())):
-        yield _summary(
-            "The unit does not run again when outputs read through `terraform_remote_state` change",
-            states,
-            "add `dependsOn: [{unit: <producer>, rerun: true}]`, or pass the values with `fromUnit`",
-        )
+def _module_warnings(moving: Mapping[str, Location]) -> Iterator[Diagnostic]:
+    """Report the remote modules that can change without a commit, in one warning."""
     if moving:
         yield _summary(
             "The unit does not run again when an unpinned remote module changes",

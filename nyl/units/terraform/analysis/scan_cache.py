@@ -26,7 +26,7 @@ _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
 
-_NAMESPACE = "terraform-inputs/6"
+_NAMESPACE = "terraform-inputs/7"
 _MAX_VARIABLE_SETS = 16
 _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "content": SourceTree.content_id,
@@ -166,7 +166,7 @@ class _ScanCache:
             name = key + variables.digest(queries)
             if name not in self._results:
                 row = self._read(name)
-                self._results[name] = _decode(*row[2]) if row and self._digest(row[0]) == row[1] else None
+                self._results[name] = _decode(*row[2]) if row and self.digest(row[0]) == row[1] else None
             if self._results[name] is not None:
                 return self._results[name]
         return None
@@ -177,18 +177,17 @@ class _ScanCache:
         others = [each for each in self._variable_sets[key] if each != asked]
         self._variable_sets[key] = [asked, *others][:_MAX_VARIABLE_SETS]
         self._results[name] = result
-        contents = (self._tree.content_id(path) for query, path in queries if query == "content")
-        if variables.is_private or "" in contents:
+        if variables.is_private or _reads_private_files(self._tree, queries):
             return
         ordered = sorted(queries)
-        rows = {key: self._variable_sets[key], name: [ordered, self._digest(ordered), _encode(result)]}
+        rows = {key: self._variable_sets[key], name: [ordered, self.digest(ordered), _encode(result)]}
         self._table.put_many({name: zlib.compress(json.dumps(row).encode(), 1) for name, row in rows.items()})
 
     def _read(self, name: str) -> Any:
         data = self._table.get(name)
         return None if data is None else json.loads(zlib.decompress(data))
 
-    def _digest(self, queries: Iterable[Sequence[str]]) -> str:
+    def digest(self, queries: Iterable[Sequence[str]]) -> str:
         answers = []
         for query, path in queries:
             if (query, path) not in self._answers:
@@ -212,6 +211,27 @@ def cached_scan(
         result = scan(recording, request, variables)
         cache.add(key, variables, recording.queries, result)
     return result
+
+
+def cached_by_reads(tree: SourceTree, namespace: str, key: object, compute: Callable[[SourceTree], Any]) -> Any:
+    """Return the JSON data from `compute(tree)`. It is reused while `key` and the files that it read are equal."""
+    answers = tree.remember(_NAMESPACE, _ScanCache)
+    table = tree.table(namespace)
+    name = _digest([__version__, key])
+    if (data := table.get(name)) is not None:
+        queries, digest, result = json.loads(zlib.decompress(data))
+        if answers.digest(queries) == digest:
+            return result
+    recording = _RecordingTree(tree)
+    result = compute(recording)
+    queries = sorted(recording.queries)
+    if not _reads_private_files(tree, queries):
+        table.put(name, zlib.compress(json.dumps([queries, answers.digest(queries), result]).encode(), 1))
+    return result
+
+
+def _reads_private_files(tree: SourceTree, queries: Iterable[_Query]) -> bool:
+    return any(tree.content_id(path) == "" for query, path in queries if query == "content")
 
 
 def _digest(data: object) -> str:

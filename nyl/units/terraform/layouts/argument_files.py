@@ -83,7 +83,7 @@ def _candidates(
     foreign = [set(words(name)) - _GENERIC - set(words(root.directory)) for name in others]
     outside = [
         file
-        for file in _without_counterparts(root, files)
+        for file in _without_other_trees(root, files)
         if file.module is None and not any(name and name <= set(words(_relative(root, file))) for name in foreign)
     ]
     backends = [file for file in own if is_backend_file(root, file)]
@@ -114,11 +114,9 @@ def _candidates(
     return variables, backends if root.has_backend else []
 
 
-def _without_counterparts(root: RootFacts, files: Sequence[ArgumentFile]) -> list[ArgumentFile]:
-    """Omit a file such as `b/config/backend.hcl` for the modules in `a`, if `a/config/backend.hcl` exists."""
-    near = [file for file in files if file.scope and root.directory.startswith(f"{file.scope}/")]
-    names = {file.path.removeprefix(file.scope) for file in near}
-    return [file for file in files if file in near or file.path.removeprefix(file.scope) not in names]
+def _without_other_trees(root: RootFacts, files: Sequence[ArgumentFile]) -> list[ArgumentFile]:
+    """Omit a file such as `b/config/prod.tfvars` for the modules in `a`, if `b` has root modules of its own."""
+    return [file for file in files if not file.scope or root.directory.startswith(f"{file.scope}/")]
 
 
 def _relative(root: RootFacts, file: ArgumentFile) -> str:

@@ -158,7 +158,6 @@ def test_an_unknown_path_warns_until_files_lists_data() -> None:
         ("locals {\na = local.b\nb = file(local.a)\n}", "cannot be determined"),
         ('module "m" { source = "git::https://example.com/m.git?ref=main" }', "unpinned"),
         ('module "m" {\nsource = "a/b/aws"\nversion = "~> 5.0"\n}', "unpinned"),
-        ('data "terraform_remote_state" "net" {}', "terraform_remote_state"),
     ],
 )
 def test_untracked_inputs_warn(main: str, message: str) -> None:

@@ -3,30 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
-from msgspec import Struct
-
 from nyl.core.diagnostics import Location
+from nyl.units.source_analysis import Link, Links
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import RootVariables
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
-
-
-class Link(Struct, frozen=True):
-    """A dependency that may be enabled."""
-
-    name: str
-    """How messages refer to it."""
-    location: Location
-    directory: str | None
-    """From the repository root. None if only Terragrunt can determine it."""
-
-
-class Links(Struct, frozen=True):
-    """A unit's dependencies."""
-
-    found: tuple[Link, ...]
-    submodules: frozenset[str]
-    """The submodules that the configuration reads. Their files may declare more dependencies."""
 
 
 def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Links:

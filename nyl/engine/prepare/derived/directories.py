@@ -1,67 +1,51 @@
-"""Add the `dependency` and `dependencies` blocks of Terragrunt units to their `dependsOn`.
+"""Add the directories that a unit requires, as with Terragrunt's `dependency` blocks, to its `dependsOn`.
 
-The blocks name directories, and this module finds their units. It reads no state and starts no deployment tool.
+The driver names the directories, and this module finds their units. It reads no state and starts no deployment tool.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import Any, Self, TypeVar
+from typing import Any
 
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Problems
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.model.references import find_references
-from nyl.engine.prepare.terragrunt.sources import TerragruntSources
-from nyl.engine.prepare.units import is_terraform, is_terragrunt
-from nyl.engine.prepare.workspace import Workspace
-from nyl.git.repository import Repository
-from nyl.project.loading.discovery import Project
+from nyl.engine.prepare.derived.edges import (
+    entry_for,
+    environments_of,
+    find_owners,
+    named_producers,
+    reachable,
+    unlinked_warning,
+)
+from nyl.engine.prepare.derived.sources import AnalyzedSources
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
 from nyl.project.units import DEPENDENCY_DIRECTORIES, RenderedUnit, UnitAddress
-from nyl.units.driver import Driver
-from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.analysis.terragrunt.dependencies import Link
+from nyl.units.source_analysis import Link
 
-_Node = TypeVar("_Node")
 _WRITE_ENTRY = "add the unit that manages it to `spec.dependsOn`"
 _REMOVE_ENTRY = "if that order is wrong, remove the entry of `spec.dependsOn` or the reference that causes it"
 _ADOPT = Sentence("if nyl should manage that directory, restore or enable its unit, or run ", command("discover"))
 
 
-class TerragruntEdges:
-    """The derived dependencies in one version of a project. With a workspace, pinned sources are fetched."""
+class DirectoryEdges:
+    """The dependencies on directories in one version of a project."""
 
-    def __init__(
-        self,
-        project: Project,
-        tree: SourceTree,
-        driver_of: Callable[[RenderedUnit], Driver],
-        workspace: Workspace | None = None,
-        repository: Repository | None = None,
-    ) -> None:
-        self.sources = TerragruntSources(project, tree, workspace, repository)
+    def __init__(self, sources: AnalyzedSources) -> None:
+        self.sources = sources
         self.problems = Problems()
         """The errors that may have hidden an edge from `add`."""
-        self._project = project
-        self._driver_of = driver_of
-        self._environments = dict(project.environments)
+        self._project = sources.project
+        self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
         self._invalid = Problems()
         self._owners = cache(self._find_owners)
         self._links = cache(self._read_links)
         self._written_needs = cache(self._find_written_needs)
         self._possible_needs = cache(self._find_possible_needs)
-
-    @classmethod
-    def at(cls, workspace: Workspace, project: Project, commit: str) -> Self:
-        """Return the edges of the project at a commit."""
-        tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-        return cls(project, tree, workspace.driver_of, workspace)
 
     def add(self, environment: Environment, rendering: Rendering) -> Rendering:
         """Return a rendering with the derived entries, and with a warning for each dependency that gets none."""
@@ -90,24 +74,26 @@ class TerragruntEdges:
         producers: list[UnitAddress] = []
         directories: set[str] = set()
         for link in links:
-            if link.directory is None:
+            if link.target is None:
                 continue
-            candidates = self._candidates(environment, link.directory)
-            if chosen := [address for address in written if self._directory_of(environment, address) == link.directory]:
+            candidates = self._candidates(environment, link.target)
+            if chosen := [address for address in written if self._directory_of(environment, address) == link.target]:
                 producers += chosen
                 continue
-            problem = self._problem(environment, unit.name, link.directory, candidates)
+            problem = self._problem(environment, unit.name, link.target, candidates)
             if problem is None:
                 producers += candidates
             else:
-                warnings.append(_warning(environment, unit.name, link, *problem))
+                warnings.append(unlinked_warning(environment, unit.name, link, *problem))
             if problem is not None or candidates[0].environment is not None:
-                directories.add(link.directory)
-        if unknown := [link for link in links if link.directory is None]:
+                directories.add(link.target)
+        if unknown := [link for link in links if link.target is None]:
             others = [address for address in written if address not in producers]
             producers += others
             cause = "nyl cannot determine its directory"
-            warnings += [_warning(environment, unit.name, each, cause, _WRITE_ENTRY) for each in unknown if not others]
+            warnings += [
+                unlinked_warning(environment, unit.name, each, cause, _WRITE_ENTRY) for each in unknown if not others
+            ]
         return _with_producers(unit, written, producers, directories)
 
     def _problem(
@@ -122,10 +108,10 @@ class TerragruntEdges:
         [producer] = candidates
         if producer.environment is None:
             # A written order decides a cycle, which a condition that nyl cannot evaluate may only seem to close.
-            is_reversed = unit in _reachable(producer.unit, lambda name: self._written_units(environment, name))
+            is_reversed = unit in reachable(producer.unit, lambda name: self._written_units(environment, name))
             return (f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY) if is_reversed else None
         is_new_order = producer.environment not in self._written_needs(environment)
-        if is_new_order and environment in _reachable(producer.environment, self._possible_needs):
+        if is_new_order and environment in reachable(producer.environment, self._possible_needs):
             return f"the environments {environment} and {producer.environment} would wait for each other", _WRITE_ENTRY
         return None
 
@@ -137,21 +123,14 @@ class TerragruntEdges:
             self.problems.add(error)
 
     def _candidates(self, environment: str, directory: str) -> list[UnitAddress]:
-        """Return a directory's units in the same environment, or else those in the other declared ones."""
-        if own := self._owners(environment).get(directory):
-            return [UnitAddress(name) for name in own]
-        others = sorted(self._project.declared.keys() - {environment})
-        return [UnitAddress(name, other) for other in others for name in self._owners(other).get(directory, ())]
+        return find_owners(self._project, environment, directory, self._owners)
 
     def _directory_of(self, environment: str, address: UnitAddress) -> str | None:
         owners = self._owners(address.environment or environment)
         return next((directory for directory, names in owners.items() if address.unit in names), None)
 
     def _written_producers(self, environment: str, unit: RenderedUnit) -> list[UnitAddress]:
-        addresses = list(unit.depends_on)
-        with suppress(NylError):  # validation reports it
-            addresses += [each.producer for each in find_references(unit, self._driver_of(unit).reference_fields)]
-        return [address.seen_from(environment) for address in addresses]
+        return named_producers(environment, unit, self.sources.driver_of(unit))
 
     def _written_units(self, environment: str, name: str) -> list[str]:
         unit = self._rendering(environment).units.get(name)
@@ -160,7 +139,7 @@ class TerragruntEdges:
 
     def _find_written_needs(self, environment: str) -> set[str]:
         units = self._rendering(environment).units.values()
-        return _environments_of(address for unit in units for address in self._written_producers(environment, unit))
+        return environments_of(address for unit in units for address in self._written_producers(environment, unit))
 
     def _find_possible_needs(self, environment: str) -> set[str]:
         """Return the environments that one would wait for if no edge were left out to avoid a cycle."""
@@ -168,22 +147,22 @@ class TerragruntEdges:
         for name in self._rendering(environment).units:
             links = self._links(environment, name)
             for link in () if isinstance(links, NylError) else links:
-                candidates = [] if link.directory is None else self._candidates(environment, link.directory)
+                candidates = [] if link.target is None else self._candidates(environment, link.target)
                 if len(candidates) == 1:
-                    needs |= _environments_of(candidates)
+                    needs |= environments_of(candidates)
         return needs
 
     def _find_owners(self, environment: str) -> Mapping[str, Sequence[str]]:
         owners = defaultdict(list)
-        for unit in filter(is_terraform, self._rendering(environment).units.values()):
-            with suppress(NylError):  # validation reports an invalid source
-                owners[self.sources.directory(unit)].append(unit.name)
+        for unit in self._rendering(environment).units.values():
+            if (directory := self.sources.directory(unit)) is not None:
+                owners[directory].append(unit.name)
         return owners
 
     def _read_links(self, environment: str, name: str) -> Sequence[Link] | NylError:
         unit = self._rendering(environment).units[name]
         try:
-            return self.sources.links(self._environments[environment], unit) if is_terragrunt(unit) else ()
+            return self.sources.requires(self._environments[environment], unit)
         except NylError as error:
             return error
 
@@ -204,7 +183,7 @@ def _with_producers(
         for address, entry in zip(written, unit.spec.get("dependsOn", ()), strict=True)
     ]
     added = [address for address in dict.fromkeys(producers) if address not in written]
-    entries += map(_entry, added)
+    entries += [_with_rerun(entry_for(address)) for address in added]
     fields = {"dependsOn": entries, DEPENDENCY_DIRECTORIES: sorted(directories)}
     spec = {**unit.spec, **{name: value for name, value in fields.items() if value}}
     return replace(unit, spec=spec, depends_on=(*unit.depends_on, *added), derived=tuple(dict.fromkeys(producers)))
@@ -213,27 +192,3 @@ def _with_producers(
 def _with_rerun(entry: str | Mapping[str, Any]) -> Mapping[str, Any]:
     fields: Mapping[str, Any] = {"unit": entry} if isinstance(entry, str) else entry
     return {**fields, "rerun": fields.get("rerun", True)}
-
-
-def _entry(producer: UnitAddress) -> Mapping[str, Any]:
-    environment = {"environment": producer.environment} if producer.environment else {}
-    return {"unit": producer.unit, **environment, "rerun": True}
-
-
-def _environments_of(addresses: Iterable[UnitAddress]) -> set[str]:
-    return {address.environment for address in addresses if address.environment is not None}
-
-
-def _reachable(start: _Node, needs: Callable[[_Node], Iterable[_Node]]) -> set[_Node]:
-    found = {start}
-    pending = [start]
-    while pending:
-        new = set(needs(pending.pop())) - found
-        found |= new
-        pending += new
-    return found
-
-
-def _warning(environment: str, unit: str, link: Link, problem: str, fix: str) -> Diagnostic:
-    message = f"{link.location}: Unit {unit} does not wait for {link.name} or run again after it, because {problem}."
-    return Diagnostic(Code.INPUT_UNTRACKED, message, fix, Severity.WARNING, environment, unit, link.location)

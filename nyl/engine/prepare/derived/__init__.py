@@ -1,0 +1,1 @@
+"""Derive dependencies between units from the facts that their drivers read in the source."""

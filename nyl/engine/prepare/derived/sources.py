@@ -1,0 +1,207 @@
+"""Let drivers analyze the files that their units run, which may be pinned or in a submodule."""
+
+import os
+import posixpath
+from collections.abc import Callable, Iterable, Mapping, Set
+from functools import partial
+from typing import Self, TypeVar
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Location, NylError
+from nyl.engine.prepare.content import Content, rooted
+from nyl.engine.prepare.sources import Source, UnitSources, repository_url
+from nyl.engine.prepare.units import call_driver_hook, source_analysis
+from nyl.engine.prepare.workspace import Workspace
+from nyl.git.objects import ObjectReader
+from nyl.git.repository import Repository, is_own_url
+from nyl.git.trees import TreeListing
+from nyl.git.worktree.clones import UnavailableSubmodule
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import Environment
+from nyl.project.units import RenderedUnit, qualified_directory
+from nyl.units.driver import Driver
+from nyl.units.inputs import DeclaredSource, SourceField
+from nyl.units.source_analysis import Link, Links, UnitDirectory
+from nyl.units.source_tree import SourceTree
+
+_T = TypeVar("_T")
+
+
+class _Place(Struct, frozen=True):
+    """Where a unit's directory is."""
+
+    tree: SourceTree
+    path: str
+    pinned: Content | None = None
+    url: str | None = None
+
+
+class AnalyzedSources:
+    """The files of one version of a project. Directories are named as by `qualified_directory`.
+
+    Without a workspace nothing is fetched, and dependencies in pinned sources and submodules are left out. The
+    project's `repository` then identifies its own URL.
+    """
+
+    def __init__(
+        self,
+        project: Project,
+        tree: SourceTree,
+        driver_of: Callable[[RenderedUnit], Driver],
+        workspace: Workspace | None = None,
+        repository: Repository | None = None,
+    ) -> None:
+        self.project = project
+        self.driver_of = driver_of
+        self._tree = tree
+        self._workspace = workspace
+        self._repository = workspace.repository if workspace else repository
+        self._commit = tree.commit or (workspace.head if workspace else None)
+        self._trees: dict[tuple[Repository, str, frozenset[str]], SourceTree] = {}
+        self.pinned: dict[str, UnitSources] = {}
+        """By environment, the revisions that were resolved. A run must use the same commits, even if a branch moves."""
+
+    @classmethod
+    def at(cls, workspace: Workspace, project: Project, commit: str) -> Self:
+        """Return the files of the project at a commit."""
+        tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+        return cls(project, tree, workspace.driver_of, workspace)
+
+    def directory(self, unit: RenderedUnit) -> str | None:
+        """Return a unit's directory, or None if its driver names none or its source is invalid."""
+        analysis = source_analysis(unit, self.driver_of(unit))
+        if analysis is None:
+            return None
+        try:
+            return self.directory_of(analysis.source, unit.location)
+        except NylError:  # validation reports it
+            return None
+
+    def directory_of(self, source: SourceField, location: Location) -> str:
+        """Return the directory of a source field. Raises NylError if it is invalid."""
+        url = repository_url(source, self.project.repositories, location)
+        path = rooted(self.project.folder if url is None else "", source.path)
+        if self._is_foreign(url):
+            return qualified_directory(url, path)
+        return self._tree.resolve(path).path or path
+
+    def requires(self, environment: Environment, unit: RenderedUnit) -> tuple[Link, ...]:
+        """Return the directories that a unit requires. Raises NylError if its files are unavailable."""
+        analysis = source_analysis(unit, self.driver_of(unit))
+        if analysis is None or analysis.requires is None:
+            return ()
+        place = self._open(environment, unit, analysis.source)
+        if place is None:
+            return ()
+        found = self._read_with_submodules(unit, analysis.requires, place)
+        if self._is_foreign(place.url):
+            return tuple(_in_repository(place.url, link) for link in found)
+        return found
+
+    def reads(self, environment: Environment, unit: RenderedUnit) -> tuple[Link, ...]:
+        """Return the resources that a unit reads, if its files are available."""
+        analysis = source_analysis(unit, self.driver_of(unit))
+        if analysis is None or analysis.reads is None:
+            return ()
+        return self._list(environment, unit, analysis.source, analysis.reads)
+
+    def provides(self, environment: Environment, unit: RenderedUnit) -> tuple[str, ...]:
+        """Return the resources that a unit provides, if its files are available."""
+        analysis = source_analysis(unit, self.driver_of(unit))
+        if analysis is None or analysis.provides is None:
+            return ()
+        return self._list(environment, unit, analysis.source, analysis.provides)
+
+    def _list(
+        self,
+        environment: Environment,
+        unit: RenderedUnit,
+        source: SourceField,
+        analyze: Callable[[UnitDirectory], Iterable[_T]],
+    ) -> tuple[_T, ...]:
+        try:
+            place = self._open(environment, unit, source)
+        except NylError:  # The unit's own environment reports it, and no other may fail because of it.
+            return ()
+        if place is None:
+            return ()
+        return self._call(unit, lambda each: tuple(dict.fromkeys(analyze(each))), place.tree, place.path) or ()
+
+    def _open(self, environment: Environment, unit: RenderedUnit, source: SourceField) -> _Place | None:
+        """Locate a source, or return None if that needs a fetch and there is no workspace. Raises NylError."""
+        if source.revision is None:
+            return _Place(self._tree, rooted(self.project.folder, source.path))
+        workspace = self._workspace
+        if workspace is None or self._commit is None:
+            return None
+        repositories = self.project.repositories
+        url = repository_url(source, repositories, unit.location)
+        sources = UnitSources(workspace, environment, Source(self._commit), repositories)
+        sources = self.pinned.setdefault(environment.name, sources)
+        content = sources.content(url, source)
+        key = (content.repository, content.commit, frozenset[str]())
+        if key not in self._trees:
+            self._trees[key] = content.source_tree(sources.remotes[url].objects, workspace.cache)
+        return _Place(self._trees[key], content.rooted(source.path), content, url)
+
+    def _is_foreign(self, url: str | None) -> bool:
+        return url is not None and not (self._repository and is_own_url(self._repository, url))
+
+    def _read_with_submodules(
+        self, unit: RenderedUnit, requires: Callable[[UnitDirectory], Links], place: _Place
+    ) -> tuple[Link, ...]:
+        links = self._call(unit, requires, place.tree, place.path) or Links()
+        workspace = self._workspace
+        if workspace is None or self._commit is None:
+            return links.found
+        opened = frozenset[str]()
+        while links.submodules - opened:
+            opened |= links.submodules
+            content = place.pinned or workspace.content(self._commit)
+            key = (content.repository, content.commit, opened)
+            if key not in self._trees:
+                self._trees[key] = with_submodules(workspace, content, place.tree, opened)
+            links = self._call(unit, requires, self._trees[key], place.path) or Links()
+        return links.found
+
+    def _call(
+        self, unit: RenderedUnit, analyze: Callable[[UnitDirectory], _T], tree: SourceTree, path: str
+    ) -> _T | None:
+        resolved = tree.resolve(path).path
+        if resolved is None:
+            return None
+        directory = UnitDirectory(tree, resolved, DeclaredSource(self._tree, self.project.folder))
+        return call_driver_hook(unit, "the dependencies", partial(analyze, directory))
+
+
+def _in_repository(url: str | None, link: Link) -> Link:
+    if link.target is None:
+        return link
+    return Link(link.name, link.location, qualified_directory(url, link.target))
+
+
+def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
+    """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
+    assert content.clones is not None
+    entries = dict(tree.entries.items())
+    owners: dict[str, Repository] = {}
+    for clone in content.clones.find(content.commit, tree.entries, sorted(submodules & tree.entries.keys()))[1:]:
+        if isinstance(clone, UnavailableSubmodule):
+            continue  # the unit cannot be checked out, and reports that when it starts
+        del entries[clone.path]
+        with ObjectReader(clone.repository) as objects:
+            for path, entry in objects.tree(clone.commit).items():
+                entries[posixpath.join(clone.path, path)] = entry
+                owners[entry.oid] = clone.repository
+
+    def read_blobs(oids: Iterable[str]) -> Mapping[str, bytes]:
+        wanted = set(oids)
+        blobs = dict(tree.read_blobs(wanted - owners.keys()))
+        for oid in wanted & owners.keys():
+            with ObjectReader(owners[oid]) as objects:
+                blobs |= objects.read_many([oid])
+        return blobs
+
+    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
+    return tree.with_entries(TreeListing(os.fsencode("".join(records))), read_blobs)

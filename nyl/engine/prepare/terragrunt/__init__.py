@@ -1,1 +1,0 @@
-"""Read the dependencies of Terragrunt units from the project's commits."""

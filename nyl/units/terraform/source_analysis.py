@@ -1,0 +1,125 @@
+"""Report the states that a root module reads and writes, and the root modules that have no unit.
+
+These functions run in most commands, so they import the evaluator only when they need it.
+"""
+
+import posixpath
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from typing import Any
+
+from nyl.core.diagnostics import Location
+from nyl.units.inputs import DeclaredSource
+from nyl.units.source_analysis import Link, Links, SourceAnalysis, UnitDirectory
+from nyl.units.source_tree import SourceTree
+from nyl.units.sources import source_field
+from nyl.units.terraform.analysis.configuration import SUFFIXES, read_module
+from nyl.units.terraform.analysis.scan_cache import cached_by_reads
+from nyl.units.terraform.inputs import SOURCE
+
+_STATE_READERS = ("terraform_remote_state", "tfe_outputs")
+_BACKENDS = ("backend", "cloud")
+_KEYWORD = re.compile(rb'terraform_remote_state|tfe_outputs|backend(?=\s*"|\s+\w+\s*\{)|cloud(?=\s*\{|"\s*:)')
+_TERRAGRUNT_FILES = ("terragrunt.hcl", "terragrunt.hcl.json")
+
+
+def source_analysis(spec: Mapping[str, Any], program: str) -> SourceAnalysis:
+    """Return the functions that analyze a Terraform, OpenTofu or Terragrunt unit."""
+    return SourceAnalysis(
+        source_field(SOURCE, spec["source"]),
+        requires=partial(_dependency_blocks, spec) if spec.get("terragrunt") else None,
+        reads=partial(_remote_states, spec, program),
+        provides=partial(_own_state, spec, program),
+        undeclared=_undeclared_roots,
+    )
+
+
+def _dependency_blocks(spec: Mapping[str, Any], directory: UnitDirectory) -> Links:
+    from nyl.units.terraform.analysis.terragrunt.dependencies import read_links
+
+    return read_links(spec, directory.tree, directory.path)
+
+
+def _remote_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[Link]:
+    if not directory.tree.remember("terraform-reads-state", _may_read_state):
+        return []
+    reads = _states(spec, program, directory)["reads"]
+    return [Link(block, Location(file, line), state) for block, file, line, state in reads]
+
+
+def _own_state(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[str]:
+    state = _states(spec, program, directory)["own"]
+    return [] if state is None else [state]
+
+
+def _states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
+    project = directory.project
+    # The cache records the reads from one tree, and not all the kinds of reads that Terragrunt's functions make.
+    if project.tree is not directory.tree or spec.get("terragrunt"):
+        return _evaluate_states(spec, program, directory)
+
+    def evaluate(tree: SourceTree) -> Any:
+        recorded = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
+        return _evaluate_states(spec, program, recorded)
+
+    key = [program, directory.path, project.directory, spec]
+    return cached_by_reads(directory.tree, "terraform-states/1", key, evaluate)
+
+
+def _evaluate_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
+    from nyl.units.terraform.discovery import RootModule, WrappedModule
+
+    module = WrappedModule if spec.get("terragrunt") else RootModule
+    project = directory.project
+    try:
+        root = module(directory.tree, directory.path, program, spec, project.directory, project.tree)
+        reads = [(block, location.file, location.line, state) for block, location, state in root.remote_states()]
+        return {"own": root.state, "reads": reads}
+    except RecursionError:  # a very long chain of references
+        return {"own": None, "reads": [("a remote state", directory.path, None, None)]}
+
+
+def _may_read_state(tree: SourceTree) -> bool:
+    paths = (path for path, _ in tree.entries.ending_with(SUFFIXES))
+    return bool(_mentioning(tree, paths, _STATE_READERS))
+
+
+def _mentioning(tree: SourceTree, paths: Iterable[str], keywords: tuple[str, ...]) -> list[str]:
+    """Return the files that may have one of these blocks. A search is much faster than parsing every module."""
+    found = tree.parse("terraform-keywords/1", paths, _keywords)
+    return [path for path, words in found.items() if any(word in keywords for word in words)]
+
+
+def _keywords(content: bytes) -> list[str]:
+    return sorted({word.decode() for word in _KEYWORD.findall(content)})
+
+
+def _undeclared_roots(tree: SourceTree, lacks_unit: Callable[[str], bool]) -> dict[str, Location]:
+    """Return the Terragrunt directories and the modules with a backend that `nyl discover` would adopt."""
+    modules = _mentioning(tree, (path for path, _ in tree.entries.ending_with(SUFFIXES)), _BACKENDS)
+    configs = (path for path, _ in tree.entries.ending_with(_TERRAGRUNT_FILES))
+    files = {posixpath.dirname(path): path for path in (*modules, *configs)}
+    candidates = list(filter(lacks_unit, files))
+    if not candidates:
+        return {}
+    return {directory: Location(files[directory]) for directory in _deployable(tree, candidates)}
+
+
+def _deployable(tree: SourceTree, directories: Iterable[str]) -> Iterator[str]:
+    from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
+    from nyl.units.terraform.analysis.terragrunt.exclusions import listed_exclusion, needs_no_unit
+    from nyl.units.terraform.discovery import SAMPLES, Role, classify_modules, source_files
+
+    terragrunt_units = set(unit_directories(tree, source_files(tree)))
+    for directory in directories:
+        if directory in terragrunt_units:
+            if not needs_no_unit(tree, directory):
+                yield directory
+            continue
+        is_left_out = SAMPLES.intersection(directory.split("/")) or listed_exclusion(tree, directory)
+        if is_left_out or read_module(tree, directory).backend is None:
+            continue
+        # This parses every module of the repository, so it is the last check.
+        if tree.remember("terraform-roles", classify_modules).get(directory) is Role.ROOT:
+            yield directory

@@ -1,0 +1,138 @@
+"""A root module follows the units whose states it reads, and `validate` names the roots that have no unit."""
+
+import pytest
+
+from nyl.cli.action.stages import project_stages
+from nyl.cli.shared.surroundings import Surroundings
+from nyl.core.clock import SystemClock
+from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.prepare.invocation import open_invocation
+from nyl.project.scaffold.github_workflows import setup_action
+from tests.engine.projects import workspace
+from tests.support.worlds.remote_states import declare_root, remote_state, state_path, write_root
+from tests.support.worlds.terragrunt import declare, environments, local_root
+
+UNMANAGED = "what it reads matches no enabled unit."
+
+
+@pytest.fixture
+def world(world):
+    environments(world, "dev", "prod", "shared", "test")
+    return declare_root(declare_root(world, "dev/net"), "shared/dns")
+
+
+def followed(world, address="dev/app"):
+    """Return the units that a unit follows, and the causes in its environment's warnings."""
+    environment, name = address.split("/")
+    world.commit()
+    invocation = open_invocation(workspace(world), Selection(("dev", "prod", "shared", "test")), SourceChoice())
+    prepared = invocation.prepare(environment)
+    causes = [each.message.partition("because ")[2] for each in prepared.rendered.rendering.warnings]
+    return list(map(str, prepared.units[name].rendered.followed)), causes
+
+
+@pytest.mark.parametrize(
+    ("reads", "written", "producers", "causes"),
+    [
+        (["dev/net", "shared/dns", "dev/app"], [], ["net", "shared/dns"], []),
+        (["dev/net"], ["net"], ["net"], []),
+        (["dev/net"], [{"unit": "net", "rerun": False}], [], []),
+        (["dev/net", "dev/gone"], [{"unit": "net", "rerun": True}], [], [UNMANAGED]),
+        (["${timestamp()}"], [], [], ["nyl cannot determine what it reads."]),
+        (["${timestamp()}"], [{"unit": "net", "rerun": True}], [], []),
+    ],
+)
+def test_remote_states_become_dependencies_or_warnings(world, reads, written, producers, causes):
+    assert followed(declare_root(world, "dev/app", *reads, dependsOn=written)) == (producers, causes)
+
+
+def test_a_block_in_a_local_module_follows_its_variable_file(world):
+    world.write("lib/main.tf", 'variable "path" {}\n' + remote_state("a", "${var.path}"))
+    call = 'variable "path" {}\nmodule "a" {\nsource = "../../lib"\npath = var.path\n}\n'
+    declare_root(world, "dev/app", extra=call, varFiles=["app.tfvars"])
+    for producer, address in (("net", "dev/net"), ("shared/dns", "shared/dns")):
+        assert followed(world.write("app.tfvars", f'path = "{state_path(world, address)}"')) == ([producer], [])
+
+
+@pytest.mark.parametrize("setting", ["count = 0", "for_each = toset([])"])
+def test_a_block_without_instances_reads_nothing(world, setting):
+    world.write("lib/main.tf", remote_state("a", state_path(world, "dev/net")))
+    blocks = remote_state("a", "/none", setting) + f'module "a" {{\nsource = "../../lib"\n{setting}\n}}\n'
+    assert followed(declare_root(world, "dev/app", extra=blocks)) == ([], [])
+
+
+def test_a_disabled_producer_is_a_warning(world):
+    declare_root(world, "dev/net", enabled=False)
+    assert followed(declare_root(world, "dev/app", "dev/net")) == ([], [UNMANAGED])
+
+
+def test_the_written_order_decides_between_roots_that_read_each_other(world):
+    declare_root(world, "dev/app", "dev/net")
+    assert followed(write_root(world, "dev/net", "dev/app")) == (["net"], ["net and app would wait for each other."])
+    declare_root(world, "dev/net", "dev/app", dependsOn=["app"])
+    assert followed(world) == ([], ["app and net would wait for each other."])
+
+
+def test_environments_keep_their_stages_and_never_wait_for_each_other(world):
+    declare_root(declare_root(world, "prod/app", "dev/net"), "dev/app", "prod/app")
+    assert followed(world) == ([], ["the stage of prod comes after that of dev."])
+    assert followed(world, "prod/app") == (["dev/net"], [])
+
+    declare_root(declare_root(world, "test/app", "shared/dns"), "shared/app", "test/app")
+    assert followed(world, "test/app") == ([], ["the environments test and shared would wait for each other."])
+
+
+def test_environments_at_different_commits_may_read_each_other(world):
+    pin = {"revision": "main", "commit": write_root(world, "shared/dns", "dev/net").commit()}
+    declare_root(write_root(world, "shared/dns"), "shared/new")
+    declare_root(environments(world, "shared", source=pin), "dev/app", "shared/new")
+    assert followed(world) == (["shared/new"], [])
+
+
+def test_terragrunt_units_read_and_provide_states(world):
+    world.write("root.hcl", local_root(world.tmp))
+    world.write("module/main.tf", 'variable "path" {}\n' + remote_state("a", "${var.path}"))
+    for name, path in (("db", state_path(world, "dev/net")), ("app", f"{world.tmp}/dev/db.tfstate")):
+        declare(world, f"dev/{name}", f'include {{ path = "../../root.hcl" }}\ninputs = {{ path = "{path}" }}')
+    assert followed(world) == (["db"], [])
+    assert followed(world, "dev/db") == (["net"], [])
+
+
+def test_a_new_remote_state_adds_a_stage_only_once_the_workflows_have_it(world, capfd, monkeypatch):
+    monkeypatch.chdir(world.root)
+
+    def stages():
+        process = Surroundings(world.environ, world.root, SystemClock())
+        return project_stages(["*"], ["dev", "shared"], process)
+
+    world.write("nyl.toml", '[github]\nstages = ["*"]\n').nyl("init", "--github", "--action", "acme/nyl@v1")
+    write_root(world, "dev/net", "shared/dns")
+    assert stages() == [["dev", "shared"]]
+    assert "nyl update github" in capfd.readouterr().out
+
+    world.nyl("update", "github")
+    assert stages() == [["shared"], ["dev"]]
+
+
+def test_one_warning_names_the_new_roots(world):
+    for directory in ("dev/cache", "prod/queue", "dev/listed", "examples/basic", "other/app"):
+        write_root(world, directory)
+    world.write(".terragrunt-excludes", "dev/listed\n").write("other/nyl.toml", "")
+    world.write("lib/main.tf", 'resource "terraform_data" "a" {}')
+    [warning] = declare_root(world, "dev/disabled", enabled=False).report("validate").diagnostics
+    assert warning["message"] == "nyl does not deploy dev/cache, prod/queue, because they have no units."
+    assert "nyl discover --write" in warning["fix"]
+
+
+def test_the_fix_for_a_deleted_root_offers_to_remove_its_unit(world):
+    [error] = world.remove("dev/net").report("validate", exits=1).diagnostics
+    assert "remove or disable it" in error["fix"]
+
+
+def test_the_setup_action_and_validate_follow_required_version(world):
+    block = 'terraform {\n# required_version = "1.7.0"\nrequired_version = "= 1.8.2"\n}\n'
+    write_root(world, "dev/net", extra=block)
+    assert "tofu_version: 1.8.2" in setup_action(workspace(world).worktree, [world.root])
+
+    [warning] = declare_root(world, "dev/net", extra=block, version="1.8.1").report("validate").diagnostics
+    assert warning["fix"] == "remove `spec.version` to follow the module"

@@ -1,0 +1,132 @@
+"""Real OpenTofu roots stay up to date as commits change their remote states."""
+
+import json
+import os
+import subprocess
+
+import pytest
+
+from tests.support import tools
+from tests.support.worlds.previews import NAME, down, template, up
+from tests.support.worlds.remote_states import declare_root, state_path, write_root
+from tests.support.worlds.terragrunt import environments
+
+DNS, ZONE, APP, DB = ROOTS = ("shared/dns", "shared/zone", "dev/app", "dev/db")
+BOTH = ("-e", "dev", "-e", "shared")
+COMMITS = [
+    {APP: [DB]},
+    {DB: []},
+    {APP: [DB, DNS]},
+    {DNS: []},
+    {DNS: [ZONE], ZONE: []},
+    {ZONE: []},
+    {APP: [ZONE]},
+    {DB: []},
+    {DB: [APP], ZONE: []},
+    {APP: []},
+    {ZONE: []},
+    {APP: [DB], DB: [DNS]},
+    {ZONE: []},
+    {DNS: [], ZONE: [DNS]},
+    {DB: [ZONE]},
+    {DNS: []},
+    {DB: [], DNS: [APP]},
+    {DB: []},
+    {APP: [], DNS: [], ZONE: []},
+    {DB: []},
+]
+"""Each commit gives some roots a new value, and sets the roots that they read."""
+
+
+@pytest.fixture
+def world(world):
+    world.environ["PATH"] = f"{tools.tofu().parent}{os.pathsep}{world.environ['PATH']}"
+    return environments(world, "dev", "shared").write(".gitignore", ".terraform/\n.nyl/\n")
+
+
+def tofu(world, root, *arguments):
+    result = subprocess.run([tools.tofu(), *arguments], cwd=world.root / root, env=world.environ, capture_output=True)
+    assert result.returncode == 0, (root, result.stdout, result.stderr)
+
+
+def executed(world, *arguments):
+    report = world.reconcile(*arguments)
+    names = [name for name in ("dev", "shared") if name in arguments]
+    return {f"{name}/{unit}" for name in names for unit, each in report.verdicts(name).items() if each == "executed"}
+
+
+def test_every_plan_is_empty_after_each_of_twenty_commits(world):
+    for root in ROOTS:
+        tofu(declare_root(world, root), root, "init")
+    assert executed(world.initialise("dev", "shared"), *BOTH) == set(ROOTS)
+    reads = {}
+    for number, changes in enumerate(COMMITS):
+        reads |= changes
+        for root, producers in changes.items():
+            write_root(world, root, *producers, value=f"c{number}")
+        world.commit()
+        expected = set(changes)
+        for _ in ROOTS:
+            expected |= {root for root, producers in reads.items() if expected.intersection(producers)}
+
+        assert executed(world, *BOTH) == expected, number
+        for root in ROOTS:
+            tofu(world, root, "plan", "-detailed-exitcode")
+
+
+def test_a_unit_waits_only_for_the_producers_that_the_command_deploys(world):
+    for root in (DNS, DB):
+        tofu(declare_root(world, root), root, "init")
+        tofu(world, root, "apply", "-auto-approve")
+    declare_root(world, APP, DB, DNS).initialise("dev")
+
+    assert world.plan("-e", "dev", "--unit", "app", "--preview").unit("app")["changes"]
+    assert executed(world, "-e", "dev", "--unit", "app") == {APP}
+    assert executed(world, "-e", "dev") == {DB, APP}
+
+    world.nyl("state", "init", "-e", "shared")
+    assert executed(world, "-e", "shared") == {DNS}
+    assert executed(world, "-e", "dev") == {APP}
+
+
+def test_a_held_or_removed_producer_neither_blocks_nor_runs_its_reader(world):
+    declare_root(declare_root(world, DB, deletionPolicy="Retain"), APP, DB).initialise("dev").reconcile()
+    world.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "maintenance")
+    write_root(world, APP, DB, value="v2").commit()
+    assert world.reconcile(exits=(0, 2)).verdicts() == {"app": "executed", "db": "held"}
+
+    world.nyl("resume", "-e", "dev", "--unit", "db")
+    world.remove(f"units/{DB}.yaml").commit()
+    assert executed(world, "-e", "dev") == set()
+
+
+def test_a_new_link_runs_the_reader_only_if_it_missed_an_execution(world):
+    unlinked = {"dependsOn": [{"unit": "db", "rerun": False}]}
+    declare_root(declare_root(world, DB), APP, DB, **unlinked).initialise("dev").reconcile()
+    declare_root(world, APP, DB).commit()
+    assert executed(world, "-e", "dev") == set()
+
+    declare_root(write_root(world, DB, value="v2"), APP, DB, **unlinked).commit()
+    assert executed(world, "-e", "dev") == {DB}
+    declare_root(world, APP, DB).commit()
+    assert executed(world, "-e", "dev") == {APP}
+
+
+def test_a_reviewed_plan_covers_the_readers_of_a_changed_root(world):
+    declare_root(declare_root(declare_root(world, DNS), DB, DNS), APP, DB).initialise("dev", "shared").reconcile(*BOTH)
+    write_root(world, DNS, extra='resource "terraform_data" "new" {}').commit()
+    plan = world.tmp / "plan.json"
+    plan.write_text(world.plan(*BOTH, "--preview").stdout)
+    assert executed(world, *BOTH, "--plan", plan) == {DNS, DB, APP}
+
+
+def test_a_preview_reads_another_environment_and_removes_readers_first(world):
+    tofu(declare_root(world, DNS), DNS, "init")
+    tofu(world, DNS, "apply", "-auto-approve")
+    for name, producer in (("db", DNS), ("web", "pr-7/db")):
+        backend = {"path": str(state_path(world, f"{NAME}/{name}"))}
+        declare_root(world, f"review/{name}", producer, backend=backend)
+    template(world, unitSelector={"matchLabels": {"environment": "review"}}).commit()
+    assert up(world).verdicts("pr-7") == {"db": "executed", "web": "executed"}
+    down(world)
+    assert not json.loads(state_path(world, "pr-7/db").read_text())["resources"]
