@@ -4,6 +4,7 @@ Every transition records the tips that it read and the results that it wrote, so
 seen the state. Only local commits are read unless the branches appear to disagree.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 from typing import Any
@@ -29,6 +30,7 @@ RECENT_COMMITS = 200
 """How far an ordinary read searches a shared branch for the environment's last transition."""
 
 _REMOVALS = ("removed", "released", "forgotten")
+_COMMIT_ID = re.compile(r"\b[0-9a-f]{7,64}\b")
 
 
 class _Commit(Struct, frozen=True):
@@ -37,6 +39,11 @@ class _Commit(Struct, frozen=True):
     """None if the commit has no parent, or a shallow clone lacks it."""
     message: str
     trailers: Mapping[str, str]
+
+    @property
+    def transition(self) -> tuple[str | None, str]:
+        """Identifies the transition on both branches, even after a rewrite has changed the commit IDs in messages."""
+        return self.trailers.get(RUN_ID), _COMMIT_ID.sub("", self.message)
 
 
 class _Branch(Struct, frozen=True):
@@ -80,7 +87,7 @@ class BranchComparison(Struct, frozen=True):
         if found is None:
             return None
         behind, ahead = found
-        twins = (commit.oid for commit in self._walk(ahead.last.oid) if commit.message == behind.last.message)
+        twins = (commit.oid for commit in self._walk(ahead.last.oid) if commit.transition == behind.last.transition)
         return Disagreement(behind.ref, ahead.ref, ahead.last.trailers.get(RUN_ID, ""), next(twins, behind.read))
 
     def _compare(
@@ -89,7 +96,7 @@ class BranchComparison(Struct, frozen=True):
         """Return the branch that is behind and the one that is ahead."""
         desired = self._branch(self.refs.desired, desired_tip, READ_OBSERVED, limit)
         observed = self._branch(self.refs.observed, observed_tip, READ_DESIRED, limit)
-        if desired is None or observed is None or desired.last.message == observed.last.message:
+        if desired is None or observed is None or desired.last.transition == observed.last.transition:
             return None
         orders = ((observed, desired), (desired, observed))
         for earlier, later in orders:
@@ -104,7 +111,23 @@ class BranchComparison(Struct, frozen=True):
             if ahead.read and not is_ancestor(self.repository, ahead.read, behind.commits[:1])
         ]
         # If neither branch has what the other read, both were rewritten together and their commit IDs changed.
-        return lost[0] if len(lost) == 1 else None
+        if len(lost) != 1:
+            return None
+        behind, ahead = lost[0]
+        if self._has_outdated_ids(behind, ahead) and not self._lacks_results(desired_tip, observed_tip, ahead):
+            return None
+        return behind, ahead
+
+    def _has_outdated_ids(self, behind: _Branch, ahead: _Branch) -> bool:
+        """Check whether the last transition that both branches have names different commits on each.
+
+        `git filter-repo` rewrites one branch after the other, so the first one keeps the old IDs of the second.
+        """
+        messages = {commit.transition: commit.message for commit in self._walk(behind.last.oid)}
+        for commit in self._walk(ahead.last.oid):
+            if commit.transition in messages:
+                return commit.message != messages[commit.transition]
+        return False
 
     def _branch(self, ref: str, tip: str, read_trailer: str, limit: int | None) -> _Branch | None:
         """Find the environment's last transition. None if it is out of reach or the branch was edited since."""

@@ -125,6 +125,21 @@ def test_the_fix_after_a_purge_keeps_newer_results(world: World, purge: str, opt
     assert world.ran() == []
 
 
+@pytest.mark.parametrize("last", [[], ["hold", "attest"], ["attest", "hold"]])
+def test_a_purge_of_several_runs_is_not_mistaken_for_a_reset(world: World, last: list[str]) -> None:
+    deployed(world.write("key.pem", "secret")).environment(attestations=["qa"]).unit("second").commit()
+    world.reconcile()
+    # Each of these commands writes to only one of the branches.
+    options = {"hold": "--unit account --reason frozen", "attest": "--name qa --result pass"}
+    for command in last:
+        world.nyl(command, "-e", "dev", *options[command].split())
+    filter_repo = tool("git-filter-repo", "run `scripts/tools --system`")
+    shell(world, f"{filter_repo} --force --path key.pem --invert-paths", world.origin)
+    world.nyl("state", "check", "-e", "dev", cwd=world.clone("ci", "--depth=1"))
+    world.git("update-ref", DESIRED, f"{DESIRED}~2", cwd=world.origin)
+    stops(world.forget(), world.clone("new"), "status")
+
+
 @pytest.mark.parametrize("options", [[], ["--depth=1"]])
 def test_a_reset_is_restored_only_until_another_run_is_recorded(world: World, options: list[str]) -> None:
     deployed(world).unit("second").commit()
