@@ -310,12 +310,18 @@ class TeardownRun(Run):
         if forced:
             self._announce(without_refused(forced, rejected_teardowns(teardowns.decide())))
         yield teardowns
+        self._report_doubtful_units()
         # A refused teardown whose request stayed in the state would start by itself in a later reconcile. After a
         # withheld `-target`, for example, that reconcile would destroy the whole module.
         denied = [name for name, ended in self._outcome.ended.items() if ended.is_denied or ended.is_misunderstood]
         rejected = rejected_teardowns(teardowns.decide(), denied)
         self._ledger.take_back(rejected, before)
         self._warnings = without_refused(self._warnings, rejected)
+
+    def _report_doubtful_units(self) -> None:
+        """--allow-incomplete releases all of them, so also report those that still wait for a consumer."""
+        if self._lifecycle.preview is not None:
+            self._lifecycle.record.errors.update(self._lifecycle.preview.doubtful)
 
     def _conclude(self) -> TeardownConclusion:
         self._stop_at_approval(self._lifecycle)
@@ -372,6 +378,8 @@ class TeardownRun(Run):
             check_decommission(workspace, environment, ledger, lifecycle.kinds, self._recorded.source_commit)
             # A script with a surviving twin gets no request. It counts as removed from the source instead.
             lifecycle.disown(ledger.look_alikes)
+            if lifecycle.preview is not None and not self._request.allow_incomplete:
+                lifecycle.preview.complete_removal = _repeated(self._request)
         return lifecycle
 
     def _bind_approvals(self) -> None:

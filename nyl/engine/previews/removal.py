@@ -155,9 +155,7 @@ class _Removal(TeardownRun):
             ledger.desired[name] = self._with_request(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
-        assert self._lifecycle.preview is not None
-        # --allow-incomplete releases all of these units, so also report those that still wait for a consumer.
-        self._lifecycle.record.errors.update(self._lifecycle.preview.doubtful)
+        self._report_doubtful_units()
         teardowns.decide()
         assert claims is not None
         refused = (name for name, request in claims.requests.items() if request.error)

@@ -101,6 +101,15 @@ def test_a_preview_that_may_have_its_own_resource_is_kept_until_claims_are_added
     assert (resources(project), preview_refs(project)) == (["dev"], [])
 
 
+@pytest.mark.parametrize(("fix", "left"), [(0, ["dev"]), (1, ["dev", "pr-7"])])
+def test_a_teardown_of_all_units_asks_as_a_removal_does(project, fix, left):
+    deploy(declare(project, PIPED))
+    kept = project.report("teardown", "-e", "pr-7", "--all", exits=2)
+    declare(project, PIPED, claims=CLAIMS).commit(push=False)
+    project.nyl(*fixes(kept)[fix])
+    assert resources(project) == left
+
+
 def test_claims_of_an_update_count_before_dev_has_recorded_any(project):
     deploy(declare(project, PIPED))
     down(project, exits=2)
