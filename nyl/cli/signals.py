@@ -14,15 +14,26 @@ _CANCELLING = tuple(
 
 _WAKE_INTERVAL_SECONDS = 0.02
 
+_DUPLICATE_SECONDS = 0.25
+"""How soon a repeated signal is a copy. `timeout` signals both its child and its process group, for example."""
+
 
 @contextmanager
 def cancelling_signals(cancel: Callable[[int], None]) -> Iterator[None]:
-    """Call `cancel` on each SIGINT, SIGTERM and SIGHUP. Requires the main thread.
+    """Call `cancel` once for each request to stop by SIGINT, SIGTERM or SIGHUP. Requires the main thread.
 
     Ignored signals stay ignored, so that a run under nohup outlives its terminal.
     """
+    received_at: dict[int, float] = {}
 
     def handle(number: int, _frame: FrameType | None) -> None:
+        now = time.monotonic()
+        if number in received_at and now - received_at[number] < _DUPLICATE_SECONDS:
+            return
+        # A closed terminal does not ask nyl to hurry, and both the shell and the kernel report it.
+        if received_at and number not in (signal.SIGINT, signal.SIGTERM):
+            return
+        received_at[number] = now
         cancel(number)
 
     with restoring_signals():

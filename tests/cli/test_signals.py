@@ -3,18 +3,32 @@ import queue
 import signal
 import threading
 import time
+from signal import SIGHUP, SIGINT, SIGTERM
+from types import SimpleNamespace
 
 import pytest
 
 from nyl.cli.signals import cancelling_signals, interrupting_signals
 
 
-def test_each_cancelling_signal_reaches_the_token() -> None:
-    received: list[int] = []
+@pytest.mark.parametrize(
+    ("sent", "expected"),
+    [
+        pytest.param({0: SIGHUP, 0.01: SIGINT, 0.02: SIGTERM}, [SIGHUP, SIGINT, SIGTERM], id="different-signals"),
+        pytest.param({0: SIGTERM, 0.01: SIGTERM}, [SIGTERM], id="timeout-command"),
+        pytest.param({0: SIGINT, 0.2: SIGINT, 0.4: SIGINT}, [SIGINT, SIGINT], id="repeated-ctrl-c"),
+        pytest.param({0: SIGHUP, 1: SIGHUP}, [SIGHUP], id="closed-terminal"),
+        pytest.param({0: SIGINT, 5: SIGHUP}, [SIGINT], id="closed-after-ctrl-c"),
+    ],
+)
+def test_each_request_to_stop_cancels_once(monkeypatch, sent, expected):
+    times = list(sent)
+    monkeypatch.setattr("nyl.cli.signals.time", SimpleNamespace(monotonic=lambda: times.pop(0)))
+    received = []
     with cancelling_signals(received.append):
-        for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            os.kill(os.getpid(), each)
-    assert received == [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
+        for number in sent.values():
+            signal.raise_signal(number)
+    assert received == expected
 
 
 def test_an_ignored_signal_stays_ignored() -> None:

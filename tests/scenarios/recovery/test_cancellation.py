@@ -137,9 +137,9 @@ def test_a_tool_that_ends_otherwise_after_the_signal_is_uncertain_whatever_its_e
 
 
 def test_a_second_signal_does_not_wait_for_the_tools(world: World, reconcile: Start) -> None:
-    world.environment().unit("slow", script=f"trap '{note(world, 'reported')}' TERM\n{WAIT}").initialise()
+    world.environment().unit("slow", script=f"trap '{note(world, 'reported')}' INT TERM\n{WAIT}").initialise()
     running = reconcile()
-    running.send_signal(TERM)
+    running.send_signal(signal.SIGINT)
     wait_until(lambda: messages(world) == ["reported"])
     assert running.poll() is None
 
@@ -161,7 +161,7 @@ def test_known_results_are_recorded_without_waiting_for_tools_to_exit(world: Wor
     assert "receipt" in checkpoints(world)["quick"]
     assert running.poll() is None
     assert "refs/nyl/dev/lease" in world.refs()
-    running.send_signal(TERM)
+    running.send_signal(signal.SIGINT)
     assert ended(running).verdicts() == {"quick": "executed", "stubborn": "uncertain"}
 
 

@@ -2,7 +2,6 @@
 
 import json
 import signal
-import time
 
 import pytest
 
@@ -87,8 +86,7 @@ def test_a_second_signal_does_not_wait_for_a_remote_that_does_not_answer(pair: W
     stall(pair, "pre-receive")
     process = signalled(pair, signal.SIGTERM, "hold", "-e", "dev", "--unit", "database")
     (pair.origin / "hooks/pre-receive").unlink()
-    time.sleep(0.3)  # two that come at once are one
-    process.send_signal(signal.SIGTERM)
+    process.send_signal(signal.SIGINT)
     assert ended(process) == (4, ["NYL-RUN-CANCELLED"])
     assert not any(ref.startswith("refs/nyl/") for ref in pair.refs())
 
