@@ -373,7 +373,10 @@ def _find_version(
     reason = _missing_version(f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables)
     file = folder and _version_file(program, context, folder)
     if file and file.version == wanted:
-        reason += f". The version is set in {file.path}; if that file is outdated, correct it and deploy the unit"
+        reason += (
+            f". The version is set in {file.path}; if that file is outdated, commit a correction and deploy the unit, "
+            "or pass that commit to `nyl teardown --source` to finish a teardown"
+        )
     raise _version_error(reason)
 
 

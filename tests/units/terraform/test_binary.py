@@ -177,6 +177,7 @@ def test_the_nearest_version_file_outside_the_root_is_the_default_version(module
     for outcome in (module.apply(), module.check(), module.destroy()):
         assert "requires terraform 0.0.2" in unfit(outcome)
         assert "set in infra/.terraform-version" in unfit(outcome)
+    assert "nyl teardown --source" in unfit(outcome)
     module.spec["version"] = "0.0.3"
     assert ".terraform-version" not in unfit(module.apply())
     module.spec["version"] = module.version
