@@ -23,7 +23,7 @@ def variable_problem(name: str) -> tuple[str, str] | None:
     if name == "TMPDIR" or name.startswith("NYL_"):
         return f"{name} is reserved for nyl", "remove it"
     move = "move it to `spec.env.optional` in the units that need it"
-    if CREDENTIAL_NAME.search(name):  # it would bypass every environment's `admission`
+    if CREDENTIAL_NAME.search(name) or name.endswith("PASSWORD"):  # it would bypass every environment's `admission`
         return f"{name} is a credential", move
     if _TERRAFORM_INPUT.match(name):
         return f"{name} selects a Terraform module's values or state", move

@@ -50,7 +50,9 @@ def test_a_listed_variable_is_not_reported_as_withheld():
     assert not list(withheld_targets({}, {"DOCKER_CONTEXT": "colima"}, ["DOCKER_CONTEXT"]))
 
 
-@pytest.mark.parametrize("name", ["AWS_*", "A=b", "TMPDIR", "NYL_UNIT", "GITHUB_TOKEN", "TF_VAR_a", "TF_HTTP_ADDRESS"])
+@pytest.mark.parametrize(
+    "name", ["AWS_*", "A=b", "TMPDIR", "NYL_UNIT", "GITHUB_TOKEN", "PGPASSWORD", "TF_VAR_a", "TF_HTTP_ADDRESS"]
+)
 def test_the_setting_rejects_patterns_credentials_and_terraform_inputs(name):
     with pytest.raises(NylError, match=r"nyl\.toml:2: `runner\.variables`"):
         load_config(f'[runner]\nvariables = ["{name}"]'.encode())
