@@ -10,6 +10,7 @@ spec:
 """
 
 import hashlib
+import sys
 from collections.abc import Mapping
 from datetime import timedelta
 from pathlib import Path
@@ -135,10 +136,11 @@ def _checksum(unit: ResolvedUnit, context: ExecutionContext) -> str | Failed:
     names = sorted(str(each.relative_to(folder)) for each in folder.rglob("*") if each.is_file())
     if not names:
         return Failed(FailureCategory.EXECUTION, False, f"there is no file below {unit.spec['folder']}")
-    result = context.run(["sha256sum", "--zero", "--", *names], cwd=folder, capture_stdout=True)
+    tool = ["shasum", "--algorithm", "256"] if sys.platform == "darwin" else ["sha256sum"]
+    result = context.run([*tool, "--", *names], cwd=folder, capture_stdout=True)
     if result.exit_code != 0:
         category = FailureCategory.START if result.start_error else FailureCategory.EXECUTION
-        return Failed(category, True, result.start_error or result.last_line or "sha256sum did not end as it should")
+        return Failed(category, True, result.start_error or result.last_line or f"{tool[0]} failed")
     return hashlib.sha256(result.stdout).hexdigest()
 
 
