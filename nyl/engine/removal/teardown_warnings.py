@@ -408,7 +408,10 @@ def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent], 
                 f" tears {unit} down; ",
                 anyway,
             )
-    return Clauses(Sentence(fix, ", then run ", request or command("reconcile", environment)), anyway)
+    # `nyl teardown` needs no further option, but a reconcile must be allowed to start the teardown.
+    grant = decisions[unit].grant if request is None else Grant()
+    retry = _retry(deletions.record.documents[unit], grant, request or command("reconcile", environment))
+    return Clauses(Sentence(fix, ", then ", retry), anyway)
 
 
 def _despite_dependents(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> str:

@@ -69,7 +69,11 @@ def held_with_a_change() -> Conclusion:
 CASES: Mapping[Code, tuple[Callable[[], Conclusion], tuple[str, ...]]] = {
     Code.TEARDOWN_HAS_DEPENDENTS: (
         used_by_a_tombstone,
-        ("--allow-dependents --allow-teardown-of base`", "forget it first with `nyl state forget -e dev --unit top`"),
+        (
+            "--allow-dependents --allow-teardown-of base`",
+            "forget it first with `nyl state forget -e dev --unit top`",
+            "then run `nyl reconcile -e dev --allow-teardown-of base`",
+        ),
     ),
     Code.TEARDOWN_WAITING: (
         behind_one_that_waits,
