@@ -51,8 +51,8 @@ class Rotations:
         if self._proposed or not keys:
             return []
         source = self._prepared.source
-        self._file.check_source(source)
-        self._file.check_deployed(self._snapshot.observed.values())
+        self._file.check_source(source, keys)
+        self._file.check_deployed(self._snapshot.observed.values(), keys)
         # A late CI job may finish with the deployed values. A rollback has no newer job that would follow it.
         may_roll_back = bool(source.override or (source.promotion and source.promotion.rollback))
         warnings = self._file.check_upstream(keys, stops=may_roll_back)
@@ -106,7 +106,7 @@ class Rotations:
     def _worth_naming(self, unit: CheckedUnit, keys: set[str]) -> Iterator[str]:
         for key in keys:
             # The branch under review is behind. It does not undo the rotation.
-            if self._proposed and key in self._file.replaced_keys:
+            if self._proposed and key in self._file.replaced_keys(self._prepared.source):
                 continue
             # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
             may_never_rerun = _is_one_off(unit) or key not in unit.rendered.secrets.values()
@@ -138,8 +138,10 @@ class Rotations:
         fix = Sentence("after the merge, run " if self._proposed else "run ", reapply)
         if one_offs := [unit.name for unit in units if _is_one_off(unit)]:
             fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
+        # Versions have no order, and someone may have deployed a rotation before merging it.
+        fix = Sentence(fix, "; if the deployed value is the newer one, merge it instead")
         keys = enumerated(sorted(set[str]().union(*rotated.values())))
-        message = f"{self._file.name} has a new value for {keys}, but these units ran with an old one: "
+        message = f"{self._file.name} has a different value for {keys} than these units last ran with: "
         message += enumerated(names)
         return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, environment)
 

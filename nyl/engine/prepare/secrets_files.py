@@ -5,6 +5,7 @@ rollback. An outdated checkout would therefore deploy replaced secrets with a ne
 """
 
 import os
+import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
@@ -71,33 +72,36 @@ class SecretsFile:
             with suppress(NylError):
                 self._remote.refs.fetch_commits(sorted(missing), 1)
 
-    def check_source(self, source: Source) -> None:
-        """Raise NYL-SECRET-OUTDATED if the source commit has changes to the file that the checkout lacks."""
-        if not self._newer(source.tip).keys:
+    def check_source(self, source: Source, keys: Collection[str]) -> None:
+        """Raise NYL-SECRET-OUTDATED if the source commit has changes to these keys that the checkout lacks."""
+        if self._newer(source.tip).keys.isdisjoint(keys):
             return
         commit = source.tip[:12]
         fix = f"run `git merge {commit}` or check out that commit, and try again"
-        for tip, ref in self._tips.items():
+        for tip in self._tips:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
-                fix = self._remote.update_step(ref, tip)
+                fix = self._update_step(tip)
         raise self._outdated(f"commit {commit}, which {self._environment} deploys", fix)
 
-    def check_deployed(self, observed: Iterable[ObservedUnit]) -> None:
-        """Raise NYL-SECRET-OUTDATED if a unit has already run with a rotation that the checkout lacks."""
+    def check_deployed(self, observed: Iterable[ObservedUnit], keys: Collection[str]) -> None:
+        """Raise NYL-SECRET-OUTDATED if a unit has already run with a newer value of one of these keys."""
+        # A key that was added later has no old value to deploy.
+        current = self.current.versions(keys)
         for document in observed:
             deployed = document.receipt.secret_versions if document.receipt else {}
-            for key, version in deployed.items() - self.current.versions(deployed).items():
+            for key, version in deployed.items():
+                if key not in current or current[key] == version:
+                    continue
                 for tip, newer in self._newer_tips.items():
                     # A release branch may keep other secrets than the default branch.
                     is_from_tip = newer.is_descendant or self.at(tip).versions([key]).get(key) == version
                     if key in newer.keys and is_from_tip:
                         other = f"{self._branch(tip)}, and unit {document.unit.name} last ran with another {key}"
-                        raise self._outdated(other, self._remote.update_step(self._tips[tip], tip))
+                        raise self._outdated(other, self._update_step(tip))
 
-    @property
-    def replaced_keys(self) -> frozenset[str]:
-        """The keys that have a newer value upstream."""
-        return frozenset(key for newer in self._newer_tips.values() for key in newer.keys)
+    def replaced_keys(self, source: Source) -> frozenset[str]:
+        """Return the keys that have a newer value upstream or in the source commit."""
+        return self._newer(source.tip).keys.union(*(newer.keys for newer in self._newer_tips.values()))
 
     def check_upstream(self, keys: Collection[str], *, stops: bool = False) -> list[Diagnostic]:
         """Warn if the checkout is behind a rotation of these keys. With `stops`, raise NYL-SECRET-OUTDATED instead."""
@@ -105,7 +109,7 @@ class SecretsFile:
             replaced = sorted(newer.keys.intersection(keys))
             if replaced and newer.is_descendant:
                 other = f"{self._branch(tip)}, which has changed {enumerated(replaced)}"
-                error = self._outdated(other, self._remote.update_step(self._tips[tip], tip))
+                error = self._outdated(other, self._update_step(tip))
                 if stops:
                     raise error
                 return [replace(error.diagnostic, severity=Severity.WARNING)]
@@ -127,6 +131,20 @@ class SecretsFile:
         message = f"The checkout has an older {self.name} than {other}."
         step = Sentence(Phrase(fix, in_workflow=_IN_WORKFLOW))
         return NylError(Code.SECRET_OUTDATED, message, step, environment=self._environment)
+
+    def _update_step(self, tip: str) -> str:
+        """Return how to get a tip's secrets. Pulling another branch would add unreleased code to a hotfix."""
+        remote = self._remote
+        ref = self._tips[tip]
+        newer = self._newer_tips[tip]
+        is_own_branch = remote.spelled(ref) in remote.branch_names if remote.branch_names else newer.is_descendant
+        if is_own_branch:
+            return remote.update_step(ref, tip)
+        path = self._path(self._workspace.project_folder, self.name)
+        has_own_changes = self.current.changed_keys(self.at(tip)) != newer.keys or any(self.uncommitted_warnings())
+        if has_own_changes or path is None or self._workspace.listing(tip).find(path) is None:
+            return f"copy the newer values from {self._branch(tip)} with `sops edit`, then commit, push and try again"
+        return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`, then commit, push and try again"
 
     def _branch(self, tip: str) -> str:
         return f"branch {self._remote.spelled(self._tips[tip]).removeprefix('refs/heads/')}"
@@ -188,7 +206,7 @@ def check_recorded_secrets(workspace: Workspace, snapshot: StateSnapshot, units:
     if not (keys and workspace.config.secrets.uses_sops):
         return []
     file = SecretsFile(workspace, snapshot.environment)
-    file.check_deployed(snapshot.observed.values())
+    file.check_deployed(snapshot.observed.values(), keys)
     return [*file.check_upstream(keys), *file.uncommitted_warnings()]
 
 

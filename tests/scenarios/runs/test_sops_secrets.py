@@ -81,6 +81,43 @@ def test_outdated_clone_neither_rolls_back_nor_tears_down_with_a_replaced_secret
     assert world.ran() == ["app", "new-token"]
 
 
+def hotfix(world, release):
+    world.forget().git("switch", "-qc", "hotfix", release)
+    app(world, "fixed").commit(branch="hotfix")
+
+
+def test_hotfix_takes_a_rotation_without_the_unreleased_code(world):
+    first = deploy(world.environment(protectedRefs=["main", "hotfix"]))
+    rotate(world.write("unreleased.txt", ""))
+    world.reconcile("--unit", "app", "--reapply", "--reason", "rotation")
+    hotfix(world, first)
+    world.git(*fix(world.reconcile("--source", "hotfix", exits=1), OUTDATED))
+    assert not (world.project / "unreleased.txt").exists()
+    world.commit(branch="hotfix")
+    world.reconcile("--source", "hotfix")
+    assert world.ran() == ["app", "new-token"]
+
+
+def test_hotfix_does_not_need_a_key_that_was_added_later(world):
+    first = deploy(world.environment(protectedRefs=["main", "hotfix"]))
+    rotate(world.unit("mail", env={"secrets": {"TOKEN": "added"}}), "added")
+    world.reconcile()
+    hotfix(world, first)
+    world.reconcile("--source", "hotfix")
+    assert world.ran() == ["app", "old-token"]
+
+
+def test_pull_request_does_not_offer_to_undo_the_rotation_of_a_release_branch(world):
+    first = world.environment(source={"revision": "release"}, protectedRefs=["release"]).commit()
+    world.nyl("state", "init", "-e", "dev")
+    world.git("switch", "-qc", "release")
+    rotate(world, branch="release")
+    world.reconcile()
+    world.git("switch", "-qc", "feature", first)
+    app(world, 2).commit(branch="feature")
+    assert named(world.plan("--base", "main", exits=0)) == []
+
+
 def test_uncommitted_edit_is_deployed_with_a_warning(world):
     world.initialise()
     set_secret(world, FILE, "token", "new-token")
