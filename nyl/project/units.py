@@ -102,6 +102,8 @@ DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
 
 No unit of such a directory is torn down. Deleting a producer's unit file would otherwise delete its protection too.
 """
+INFERRED = "inferred"
+"""Marks the entries that nyl adds to `dependsOn` for `RenderedUnit.inferred`, so that the state shows them too."""
 
 
 def qualified_directory(url: str | None, path: str) -> str:

@@ -151,7 +151,10 @@ def stage_order(project: Project, report: Report) -> tuple[str, ...]:
     producers = {name: set[str]() for name in environments}
     for section in report.environments:
         foreign = (node.partition("/")[0] for node in (section.graph.nodes if section.graph else ()) if "/" in node)
-        producers[section.environment] = environments.keys() & foreign
+        extended = producers | {section.environment: environments.keys() & foreign}
+        # Environments that run different commits may read each other's remote states.
+        if not cycle_of(extended):
+            producers = extended
     for path in project.promotion_paths.values() if settings.stages == GitHubSettings().stages else ():
         if {path.from_environment, path.to_environment} <= producers.keys():
             extended = producers | {path.to_environment: producers[path.to_environment] | {path.from_environment}}

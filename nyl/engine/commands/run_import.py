@@ -135,7 +135,7 @@ def _decide(invocation: Invocation, transaction: Transaction, reason: str, snaps
         # An imported execution outdates the attestations of its consumers.
         foreign = ForeignProducers(invocation.states, workspace.worktree.environments, {}, prepared.source)
         for unit in prepared.units.values():
-            ledger.dependencies[unit.name] = dependencies_of(unit, map(foreign, unit.foreign))
+            ledger.dependencies[unit.name] = dependencies_of(unit, {each: foreign(each) for each in unit.foreign})
     ledger.settle_rest()
 
     stored = snapshot.environment_record

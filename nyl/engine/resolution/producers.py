@@ -170,13 +170,18 @@ def recorded_producer_receipt(
     return ProducerReceipt(receipt, provenance, artifact, document, declared_names(desired.spec))
 
 
-def dependencies_of(unit: CheckedUnit, producers: Iterable[ProducerReceipt | Unavailable]) -> Dependencies:
-    """Return a unit's dependencies, with the runs of those in other environments that can be read now."""
+def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
+    """Return a unit's dependencies, with the runs of those in other environments that can be read now.
+
+    An inferred one outdates tests only by running the unit again. Merely finding it, as after an upgrade, must not.
+    """
+    inferred = unit.rendered.inferred
     runs: dict[str, str] = {}
-    for producer in producers:
-        if isinstance(producer, ProducerReceipt):
+    for address, producer in producers.items():
+        if isinstance(producer, ProducerReceipt) and address not in inferred:
             runs.update(producer.upstream_runs)
-    return Dependencies(unit.needs, runs, attests=bool(declared_names(unit.rendered.spec)))
+    needs = unit.needs.difference(address.unit for address in inferred if address.environment is None)
+    return Dependencies(needs, runs, attests=bool(declared_names(unit.rendered.spec)))
 
 
 class ForeignProducers(Struct, dict=True):

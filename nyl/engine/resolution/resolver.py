@@ -328,7 +328,7 @@ class Resolver:
         """Resolve one unit. Its producers must have been resolved before it."""
         name = unit.name
         producers = self._producers(unit)
-        self.ledger.dependencies[name] = dependencies_of(unit, producers.values())
+        self.ledger.dependencies[name] = dependencies_of(unit, producers)
         self._awaited[name] = {need for need in unit.needs if isinstance(producers.get(UnitAddress(need)), Unavailable)}
         missing = _why_unavailable(producers)
         promotion_error = self._promotions.missing_error(unit)
@@ -663,7 +663,7 @@ class Resolver:
         selected = self._rules.selected
         if address.environment is not None:
             return producer.is_selected and selected is None
-        if self.resolutions[address.unit].status is DecisionStatus.HELD:
+        if self.resolutions[address.unit].status is DecisionStatus.HELD or address.unit in self._source.former_units:
             return False
         return selected is None or address.unit in selected
 

@@ -13,7 +13,7 @@ from nyl.engine.rules.attempts import declared_producers
 from nyl.engine.rules.drift import observation_of
 from nyl.engine.rules.execution_key import followed_run
 from nyl.project import resources
-from nyl.project.units import SCRIPT_KIND, UnitAddress
+from nyl.project.units import INFERRED, SCRIPT_KIND, UnitAddress
 from nyl.state.model.attestations import (
     ENVIRONMENT_SCOPE,
     Attestation,
@@ -360,11 +360,13 @@ def _upstream(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> l
 
 
 def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
-    """Return the units of the same environment that a desired document refers to or depends on."""
+    """Return the units of the same environment that a desired document requires."""
     if document is None:
         return set()
     own = (None, document.unit.environment)
-    return {producer.unit for producer in declared_producers(document) if producer.environment in own}
+    entries = (entry for entry in document.spec.get("dependsOn", ()) if isinstance(entry, Mapping))
+    inferred = {entry["unit"] for entry in entries if entry.get(INFERRED) and entry.get("environment") in own}
+    return {producer.unit for producer in declared_producers(document) if producer.environment in own} - inferred
 
 
 def _unknown_runs(foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None) -> list[str]:

@@ -130,3 +130,17 @@ def test_a_preview_reads_another_environment_and_removes_readers_first(world):
     assert up(world).verdicts("pr-7") == {"db": "executed", "web": "executed"}
     down(world)
     assert not json.loads(state_path(world, "pr-7/db").read_text())["resources"]
+
+
+def test_a_new_link_keeps_the_results_of_tests(world):
+    declare_root(world, DNS).initialise("dev", "shared").reconcile("-e", "shared")
+    checked = [{"name": "checked", "from": "external"}]
+    declare_root(declare_root(world, DNS, enabled=False), APP, DNS, attestations=checked).commit()
+    world.reconcile()
+    world.nyl("attest", "-e", "dev", "--unit", "app", "--name", "checked", "--result", "pass")
+    observed = world.git("rev-parse", f"{world.state()}:observed", cwd=world.origin)
+
+    declare_root(world, DNS).commit()
+
+    assert executed(world, "-e", "dev") == set()
+    assert world.git("rev-parse", f"{world.state()}:observed", cwd=world.origin) == observed

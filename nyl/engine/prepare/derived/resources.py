@@ -25,7 +25,7 @@ from nyl.engine.prepare.units import expand_units, requires_directories
 from nyl.engine.rules.stages import listed_stage, unlisted_stage
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
-from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.project.units import INFERRED, RenderedUnit, UnitAddress
 from nyl.units.source_analysis import Link
 
 _WRITE_ENTRY = "if a unit manages it, add that unit to `spec.dependsOn` with `rerun: true`"
@@ -191,7 +191,8 @@ def _following(environment: str, unit: RenderedUnit, producer: UnitAddress, *, i
     unit = replace(unit, followed=(*unit.followed, producer))
     if is_required:
         return unit
-    spec = {**unit.spec, "dependsOn": [*unit.spec.get("dependsOn", ()), entry_for(producer)]}
+    entry = {**entry_for(producer), INFERRED: True}
+    spec = {**unit.spec, "dependsOn": [*unit.spec.get("dependsOn", ()), entry]}
     return replace(unit, spec=spec, depends_on=(*unit.depends_on, producer), inferred=(*unit.inferred, producer))
 
 
