@@ -193,8 +193,7 @@ class _Planner(Struct):
             from nyl.engine.execution.rotations import Rotations
 
             rotations = Rotations(self.invocation, prepared, survey.snapshot)
-            warnings += rotations.check_file()
-            warnings += rotations.warnings(survey.resolutions, survey.ledger, reapplied)
+            warnings += rotations.plan_warnings(survey.resolutions, survey.ledger, reapplied)
         if records := unapplied_records(prepared, survey.snapshot):
             from nyl.engine.promotion.records import rejected_promotions
 

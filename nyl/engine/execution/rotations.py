@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import timedelta
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
@@ -59,6 +59,19 @@ class Rotations:
         if source.snapshot is None:  # --worktree requests the uncommitted changes
             warnings += self._file.uncommitted_warnings()
         return warnings
+
+    def plan_warnings(
+        self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str]
+    ) -> list[Diagnostic]:
+        """Return a plan's warnings. A plan deploys nothing, so an outdated file does not stop it."""
+        try:
+            about_file = self.check_file()
+        except NylError as error:
+            if error.diagnostic.code is not Code.SECRET_OUTDATED:
+                raise
+            # The rotation warning would advise deploying the outdated values.
+            return [replace(error.diagnostic, severity=Severity.WARNING)]
+        return [*about_file, *self.warnings(resolutions, ledger, reapplied)]
 
     def with_versions(self, unit: str, receipt: Receipt) -> Receipt:
         """Add the versions of a unit's secrets to its new receipt, and those that other units have yet to receive."""

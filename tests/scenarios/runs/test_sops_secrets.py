@@ -55,7 +55,7 @@ def test_outdated_clone_stops_until_it_has_pulled(world, options):
     clone = world.clone("laptop", *options)
     rotate(app(world, 2))
     before = world.state_refs()
-    assert world.plan(cwd=clone, exits=1).codes == {OUTDATED}
+    assert world.plan(cwd=clone, exits=0).codes == {OUTDATED}
     stopped = world.reconcile(cwd=clone, exits=1)
     assert world.state_refs() == before
     world.git(*fix(stopped, OUTDATED), cwd=clone)
