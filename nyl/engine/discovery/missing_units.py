@@ -13,7 +13,7 @@ from nyl.engine.prepare.units import call_driver_hook, is_terraform, source_anal
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.discovery import Project
-from nyl.project.units import RenderedUnit
+from nyl.project.units import RenderedUnit, UnitDocument
 from nyl.units.source_tree import SourceTree
 
 _LEAVE_OUT = "to leave a directory out, set `enabled: false` in its unit"
@@ -28,7 +28,8 @@ def missing_unit_warnings(
         analysis = source_analysis(unit, workspace.driver_of(unit))
         if analysis is not None and analysis.undeclared is not None:
             searches[analysis.undeclared] = unit
-    remaining = _declared_directories(workspace, AnalyzedSources(project, tree, workspace.driver_of, workspace))
+    sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)
+    remaining = _usual_directories(workspace, sources)
     declared: set[str] = set()
 
     def lacks_unit(directory: str) -> bool:
@@ -44,6 +45,10 @@ def missing_unit_warnings(
     for search, unit in searches.items():
         missing.update(call_driver_hook(unit, "the undeclared neighbours", partial(search, tree, lacks_unit)))
     if missing:
+        # A unit may have another directory where it is disabled. Rendering those specs is slow, so it comes last.
+        for directory in _all_directories(workspace, sources, project.units):
+            missing.pop(directory, None)
+    if missing:
         yield _warning(missing, can_discover=any(map(is_terraform, searches.values())))
 
 
@@ -57,20 +62,26 @@ def _warning(missing: Mapping[str, Location], *, can_discover: bool) -> Diagnost
     return Diagnostic(Code.UNIT_MISSING, message, fix, Severity.WARNING, location=missing[min(missing)])
 
 
-def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
-    """Yield the directories of all units. A disabled or unselected unit counts, because someone chose to omit it."""
+def _usual_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
+    """Yield the directories of the enabled units, and then those of the units that are not enabled anywhere."""
     project = sources.project
     enabled = set()
     for environment in project.environments.values():
         for unit in project.render_adding(environment, Problems()).units.values():
-            enabled.add((environment.name, unit.location))
+            enabled.add(unit.location)
             if (directory := sources.directory(unit)) is not None:
                 yield directory
-    for document in project.units:
+    yield from _all_directories(workspace, sources, (each for each in project.units if each.location not in enabled))
+
+
+def _all_directories(
+    workspace: Workspace, sources: AnalyzedSources, documents: Iterable[UnitDocument]
+) -> Iterator[str]:
+    """Yield the directories of some units. A disabled or unselected one counts, because someone chose to omit it."""
+    project = sources.project
+    for document in documents:
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
         for environment in selecting or project.environments.values():
-            if (environment.name, document.location) in enabled:
-                continue
             with suppress(NylError):  # validation reports an invalid unit once it is enabled
                 driver = workspace.kinds.driver(document.api_version, document.kind)
                 if hasattr(driver, "source_analysis") and (spec := project.spec_of(document, environment)):
