@@ -113,6 +113,16 @@ def test_an_earlier_comment_is_updated_when_the_change_is_reverted(world, github
     assert "Plan of `dev`: no changes" in github.api.comments[0].body
 
 
+def test_without_a_state_only_a_changed_fingerprint_gets_a_comment(world, github):
+    world.environment().unit("app", fingerprint=["cat", "VERSION"]).write("VERSION", "1")
+    world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    world.commit()
+    world.write("README.md", "# Shop\n")
+    assert new_comments(github) == []
+    world.write("VERSION", "2")
+    assert len(new_comments(github)) == 1
+
+
 def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
     workflow = ".github/workflows/plan.yml"
     world.write(workflow, code_block("docs/integrations/action.md", "on: pull_request"))

@@ -3,15 +3,20 @@
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import cache
+from typing import Any
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, prepare_environment, render_environment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.execution_key import execution_key
+from nyl.engine.run.own_inputs import own_inputs
 from nyl.project.units import RenderedUnit
 
 _Prepare = Callable[[str, str], PreparedEnvironment]
@@ -22,9 +27,10 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
 
     A unit that cannot be compared counts as changed by the pull request, so errors are not reported.
     """
-    with closing(SourceProjects(workspace)) as sources:
+    invocation = Invocation.unrendered(workspace)
+    with closing(invocation.sources) as sources:
         prepare = cache(lambda name, commit: _prepare(workspace, sources, name, commit))
-        is_same = _comparison(workspace, report, base, prepare)
+        is_same = _comparison(invocation, report, base, prepare)
         return replace(report, environments=tuple(_marked(section, is_same) for section in report.environments))
 
 
@@ -43,16 +49,17 @@ def _has_work(unit: UnitReport) -> bool:
     return unit.verdict is not Action.NONE or unit.moved_from is not None
 
 
-def _comparison(workspace: Workspace, report: Report, base: str, prepare: _Prepare) -> Callable[[str, str], bool]:
+def _comparison(invocation: Invocation, report: Report, base: str, prepare: _Prepare) -> Callable[[str, str], bool]:
     """Return a function of an environment and a unit, which raises NylError if either commit cannot be prepared."""
-    planned = {section.environment: section.source for section in report.environments}
+    workspace = invocation.workspace
+    planned = {section.environment: section for section in report.environments}
     working = {(each.environment, row.unit) for each in report.environments for row in each.units if _has_work(row)}
     proposal = workspace.updated_merge or workspace.head
     has_base = cache(lambda: SourceRemote(workspace).has_commit(base))
 
     @cache
     def is_same(environment: str, name: str) -> bool:
-        commit = planned[environment]
+        commit = planned[environment].source
         if (
             commit is None
             or not has_base()
@@ -66,11 +73,15 @@ def _comparison(workspace: Workspace, report: Report, base: str, prepare: _Prepa
             return True  # the environment does not follow the base branch, so both deploy the same commit
         old = prepare(environment, base)
         new = prepare(environment, commit)
-        if _inputs(workspace, old, name) != _inputs(workspace, new, name):
+        if _inputs(old, name) != _inputs(new, name):
             return False
         unit = new.units.get(name)
         if unit is None:
             return True
+        if new.contents[name].inputs.fingerprint or hasattr(unit.driver, "complete"):
+            values = _fingerprint_values(planned[environment], unit)
+            if _fingerprint(invocation, old, name, values) != _fingerprint(invocation, new, name, values):
+                return False
         local = ((environment, producer) for producer in unit.needs)
         foreign = ((producer.environment or environment, producer.unit) for producer in unit.foreign)
         # A producer without work changes nothing. The plan lists producers first, so their results are cached.
@@ -90,13 +101,33 @@ def _prepare(workspace: Workspace, sources: SourceProjects, name: str, commit: s
     return prepare_environment(workspace, rendered, units_of)
 
 
-def _inputs(workspace: Workspace, prepared: PreparedEnvironment, name: str) -> object:
-    """Return a value that is equal at two commits only if the unit is. It is None for an undeclared unit."""
+def _inputs(prepared: PreparedEnvironment, name: str) -> object:
+    """Return a value that identifies a unit's declaration and files, or None for an undeclared unit."""
     unit = prepared.units.get(name)
     if unit is None:
         return None
-    # A fingerprint or a rendered chart can depend on any file.
-    reads_tree = prepared.contents[name].inputs.fingerprint or hasattr(unit.driver, "complete")
-    tree = workspace.objects.resolve(prepared.source.commit, "^{tree}") if reads_tree else None
     key = execution_key(unit.driver, {**unit.rendered.spec, "dependsOn": []}, prepared.inputs[name].record)
-    return unit.rendered.kind, unit.rendered.spec, key, tree
+    return unit.rendered.kind, unit.rendered.spec, key
+
+
+def _fingerprint_values(section: EnvironmentReport, unit: CheckedUnit) -> Mapping[str, Any] | None:
+    """Return the reference values with which to evaluate a fingerprint, or None to compare the trees instead."""
+    # An evaluation is slow, and with a state, the receipts have already ruled out the unchanged units.
+    if not section.is_new or unit.promotions:
+        return None
+    if not unit.references:
+        return {}
+    preview = next(row.preview for row in section.units if row.unit == unit.name)
+    return preview.fingerprint_values if preview else None
+
+
+def _fingerprint(
+    invocation: Invocation, prepared: PreparedEnvironment, name: str, values: Mapping[str, Any] | None
+) -> object:
+    """Return a value that identifies a unit's fingerprint or rendered manifests, which can depend on any file."""
+    if values is None:
+        return invocation.workspace.objects.resolve(prepared.source.commit, "^{tree}")
+    with invocation.open_slots() as slots:
+        own = own_inputs(invocation, prepared, slots, Promotions())
+        spec, inputs = own.evaluate(prepared.units[name], values)
+    return spec, inputs.fingerprint
