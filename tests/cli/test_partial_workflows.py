@@ -68,6 +68,12 @@ def test_an_update_writes_all_workflows_only_if_none_uses_the_action(world):
     assert "nyl-reconcile" in workflows(world)
 
 
+def test_an_update_reports_the_local_action_that_a_custom_workflow_keeps_using(world):
+    workflow = "jobs:\n  plan:\n    steps:\n    - uses: ./.github/actions/nyl\n"
+    world.environment().write(".github/workflows/own.yml", workflow)
+    assert "use the action ./.github/actions/nyl." in world.nyl("update", "github", *HOSTED).stdout
+
+
 def test_a_workflow_that_calls_a_deleted_one_is_reported_and_not_updated(world):
     world.environment().nyl("init", "--github", *HOSTED)
     world.remove(".github/workflows/nyl-reconcile.yml").remove(".github/workflows/nyl-deploy.yml")
