@@ -123,6 +123,17 @@ def test_without_a_state_only_a_changed_fingerprint_gets_a_comment(world, github
     assert len(new_comments(github)) == 1
 
 
+def test_a_project_that_only_plans_is_not_told_that_a_merge_applies_pending_changes(world, github):
+    states = deploy_roots(world)
+    world.nyl("discover", "--write", "--kind", "OpenTofu")
+    world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    world.write("live/dev/app/main.tf", MODULE % states["dev/app"]).commit()
+    world.write("live/prod/app/new.tf", 'resource "terraform_data" "new" {}\n')
+    [comment] = new_comments(github)
+    assert "Destructions in `dev/app`" in comment
+    assert "the run after" not in comment
+
+
 def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
     workflow = ".github/workflows/plan.yml"
     world.write(workflow, code_block("docs/integrations/action.md", "on: pull_request"))

@@ -102,7 +102,7 @@ def policy_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | Non
     return Block(Rank.ALARMS, lambda: "".join(items), Part.POLICIES, 0, lambda: items, Part.POLICIES)
 
 
-def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, deploys: bool) -> Block | None:
     """Return an alert that names the teardowns and destructions that are pending on the branch `base`, if any."""
     found: dict[str, list[str]] = {}
     for outcome in outcomes:
@@ -112,7 +112,8 @@ def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) ->
                 what = "Teardown of" if unit.verdict is Action.TEARDOWN else "Destructions in"
                 found.setdefault(what, []).append(name)
     bullets = "".join(f"\n> - {what} {enumerated(names, _MAX_PENDING)}" for what, names in found.items())
-    text = f"> [!CAUTION]\n> **Already pending on {base}**, and included in the run after the merge\n>{bullets}"
+    effect = ", and included in the run after the merge" if deploys else ""
+    text = f"> [!CAUTION]\n> **Already pending on {base}**{effect}\n>{bullets}"
     return Block.title(Rank.LEAVING, text, Part.WARNINGS) if found else None
 
 

@@ -121,7 +121,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
     yield _head(report, outcomes, pending, context)
     yield from _alerts(groups, report.kind, is_one=is_one)
     yield destroyed_block(report.environments, qualified=not is_one)
-    yield pending_block(pending, _base(context), qualified=not is_one)
+    yield pending_block(pending, _base(context), qualified=not is_one, deploys=not report.is_plan_only)
     yield policy_block([Outcome(section) for section in report.environments], qualified=not is_one)
     if changes := policy_changes_text(report):
         yield Block.title(Rank.ALARMS, f"> [!IMPORTANT]\n> {prose(changes)}", Part.WARNINGS)
@@ -136,7 +136,7 @@ def _blocks(report: Report, context: MarkdownContext) -> Iterator[Block | None]:
     if not is_one and report.kind is not ReportKind.VALIDATE:
         yield _unchanged_environments(outcomes, pending)
     if pending:
-        yield from _pending_section(group_environments(pending), report.kind, context, is_one=is_one)
+        yield from _pending_section(group_environments(pending), report, context, is_one=is_one)
     yield paths_block(report)
     yield checks_block(report.environments)
     yield warning_block(report.diagnostics)
@@ -218,11 +218,12 @@ def _section(
 
 
 def _pending_section(
-    groups: Sequence[Sequence[Outcome]], kind: ReportKind, context: MarkdownContext, *, is_one: bool
+    groups: Sequence[Sequence[Outcome]], report: Report, context: MarkdownContext, *, is_one: bool
 ) -> Iterator[Block | None]:
+    kind = report.kind
+    effect = "and nyl does not apply them" if report.is_plan_only else "but the run after its merge includes them"
     title = (
-        f"### Already pending on {_base(context)}\n\n"
-        "This pull request does not cause the following changes, but the run after its merge includes them."
+        f"### Already pending on {_base(context)}\n\nThis pull request does not cause the following changes, {effect}."
     )
     yield Block.title(Rank.HEADLINE, title, Part.ENVIRONMENTS)
     yield from _alerts(groups, kind, is_one=is_one)
