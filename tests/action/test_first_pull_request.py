@@ -30,7 +30,7 @@ data "terraform_remote_state" "network" {
 }
 resource "terraform_data" "link" { input = data.terraform_remote_state.network.outputs.id }
 """
-ROOTS = ("prod/network", "prod/app", "dev/app")
+ROOTS = ("dev/network", "prod/app", "dev/app")
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def deploy_roots(world):
     states = {root: world.tmp / "states" / root for root in ROOTS}
     world.remove("nyl.toml").write(".gitignore", ".terraform/\n")
     for root, state in states.items():
-        reads = READS_NETWORK % states["prod/network"] if root.endswith("app") else ""
+        reads = READS_NETWORK % states["dev/network"] if root.endswith("app") else ""
         world.write(f"live/{root}/main.tf", MODULE % state + reads)
         for arguments in (["init"], ["apply", "-auto-approve"]):
             subprocess.run([tofu(), *arguments], cwd=world.root / "live" / root, env=world.environ, check=True)
@@ -97,7 +97,7 @@ def test_the_readme_leads_from_plans_to_deployments(world, github):
     world.nyl(*state_init)
     grants[TOKEN] = "write"
     assert github.merge(), github.log
-    assert github.gates == ["prod", "dev"]
+    assert github.gates == ["dev", "prod"]
     world.plan("-e", "dev", "-e", "prod", "--detailed-exitcode", exits=0)
 
 
