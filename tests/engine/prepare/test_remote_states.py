@@ -2,10 +2,14 @@
 
 import pytest
 
+from nyl import api
 from nyl.cli.action.stages import project_stages
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.engine.model.requests import Selection, SourceChoice
+from nyl.engine.prepare.derived.resources import ResourceEdges
+from nyl.engine.prepare.derived.sources import AnalyzedSources
+from nyl.engine.prepare.inputs import worktree_source_tree
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.project.scaffold.github_workflows import setup_action
 from tests.engine.projects import workspace
@@ -96,6 +100,22 @@ def test_terragrunt_units_read_and_provide_states(world):
         declare(world, f"dev/{name}", f'include {{ path = "../../root.hcl" }}\ninputs = {{ path = "{path}" }}')
     assert followed(world) == (["db"], [])
     assert followed(world, "dev/db") == (["net"], [])
+
+
+def test_any_driver_can_report_what_its_units_read(world):
+    class Driver:
+        reference_fields = ()
+
+        def source_analysis(self, spec):
+            source = api.source_field("/source", spec["source"])
+            link = api.Link("an import", api.Location("imports.txt"), "shared/dns")
+            return api.SourceAnalysis(source, reads=lambda _: [link], provides=lambda directory: [directory.path])
+
+    opened = workspace(world)
+    edges = ResourceEdges(AnalyzedSources(opened.worktree, worktree_source_tree(opened), lambda _: Driver()))
+    dev = opened.worktree.environments["dev"]
+    [producer] = edges.add(dev, opened.worktree.render(dev)).units["net"].depends_on
+    assert str(producer) == "shared/dns"
 
 
 def test_a_new_remote_state_adds_a_stage_only_once_the_workflows_have_it(world, capfd, monkeypatch):
