@@ -141,7 +141,8 @@ def _checksum(unit: ResolvedUnit, context: ExecutionContext) -> str | Failed:
     if result.exit_code != 0:
         category = FailureCategory.START if result.start_error else FailureCategory.EXECUTION
         return Failed(category, True, result.start_error or result.last_line or f"{tool[0]} failed")
-    return hashlib.sha256(result.stdout).hexdigest()
+    # The checksum is defined by the output of `sha256sum --zero`, an option that shasum lacks.
+    return hashlib.sha256(result.stdout.replace(b"\n", b"\0")).hexdigest()
 
 
 def _change(path: Path, checksum: str) -> Planned | Failed:

@@ -145,3 +145,9 @@ def receipt_of(published: Path, context: UnitContext) -> ReceiptFacts:
     outcome = execute(Checksum(), unit(published), context)
     assert isinstance(outcome, Succeeded)
     return ReceiptFacts(outcome.outputs, outcome.artifacts)
+
+
+def test_the_checksum_is_stable(context: UnitContext) -> None:
+    expected = "08e4a72a3b177ebbe0d9a5056e463a5030069724a1c20719089f783c3dbc9ba2"
+
+    assert Checksum().execute(unit(), context) == Succeeded({"sha256": expected})
