@@ -46,5 +46,6 @@ def warned(code):
     ],
 )
 def test_a_failure_without_a_diagnostic_lists_the_units_that_cause_it(section, exit, expected):
-    document = section and report_document(Report(ReportKind.PLAN, (section,)))
+    kind = ReportKind.PLAN if section is LEAVING else ReportKind.RECONCILE
+    document = section and report_document(Report(kind, (section,)))
     assert unexplained_failure("run", document, exit) == expected
