@@ -1,7 +1,7 @@
 """Diagnostics and the exceptions that carry them to the CLI."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from nyl.core.codes import Code
@@ -46,6 +46,8 @@ class Diagnostic:
     location: Location | None = None
     related: str | None = None
     """Another unit that causes the problem, as `environment/unit`. Reports do not include it."""
+    on_base: bool = field(default=False, compare=False)
+    """Whether the base branch of a planned pull request has this warning too. nyl sets it."""
 
     @property
     def subject(self) -> str | None:

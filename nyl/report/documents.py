@@ -139,13 +139,13 @@ def _has_work(section: Document) -> bool:
 
 
 def _has_news(document: Mapping[str, Any]) -> bool:
-    """Without a state, every pull request plans every unit, so only a difference from the base branch counts."""
+    """Ignore what every pull request would repeat: the base branch's warnings, and its units if there is no state."""
     is_successful_plan = document["kind"] == ReportKind.PLAN and document["exit"] in (Exit.OK, Exit.WAITING)
     if not is_successful_plan or "policyChanges" in document:
         return True
     sections = document["environments"].values()
     recurring = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
-    if any(problem not in recurring for problem in document["diagnostics"]):
+    if not all(problem.get("onBase") or problem in recurring for problem in document["diagnostics"]):
         return True
     return any(_has_work(section) for section in sections if not section.get("sameAsBase"))
 
@@ -282,6 +282,7 @@ def _diagnostic_document(diagnostic: Diagnostic) -> Document:
         "unit": diagnostic.unit,
         "file": location.file if location else None,
         "line": (location.line or None) if location else None,
+        "onBase": diagnostic.on_base or None,
     }
     return {
         "severity": diagnostic.severity.value,

@@ -134,6 +134,22 @@ def test_a_project_that_only_plans_is_not_told_that_a_merge_applies_pending_chan
     assert "the run after" not in comment
 
 
+def test_only_a_warning_that_the_base_branch_lacks_gets_a_comment(world, github):
+    deploy_roots(world)
+    world.remove("live/dev/network/main.tf").commit()  # another repository owns its state now
+    world.nyl("discover", "--write", "--kind", "OpenTofu")
+    world.nyl("init", "--github", "--action", "OWNER/nyl@v1")
+    world.write("live/dev/cache/main.tf", MODULE % "cache.tfstate").initialise("dev", "prod")
+    world.reconcile("-e", "dev", "-e", "prod")
+    world.write("README.md", "# Infrastructure\n")
+    assert new_comments(github) == []
+    assert "NYL-INPUT-UNTRACKED" in github.log
+    assert "NYL-UNIT-MISSING" in github.log
+    world.write("live/dev/queue/main.tf", MODULE % "queue.tfstate")
+    [comment] = new_comments(github)
+    assert "live/dev/queue" in comment
+
+
 def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
     workflow = ".github/workflows/plan.yml"
     world.write(workflow, code_block("docs/integrations/action.md", "on: pull_request"))

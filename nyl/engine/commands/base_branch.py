@@ -1,17 +1,20 @@
-"""Find the work in a pull request's plan that is already pending on its base branch."""
+"""Find the work and the warnings in a pull request's plan that its base branch already has."""
 
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache
 from typing import Any
 
-from nyl.core.diagnostics import NylError
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
+from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
@@ -25,13 +28,61 @@ _Prepare = Callable[[str, str], PreparedEnvironment]
 def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
     """Set `on_base` for each unit with work whose declaration, files and producers are the same at commit `base`.
 
-    A unit that cannot be compared counts as changed by the pull request, so errors are not reported.
+    Also set it for each warning whose cause is the same there. A unit or a warning that cannot be compared counts as
+    the pull request's own, so errors are not reported.
     """
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources) as sources:
         prepare = cache(lambda name, commit: _prepare(workspace, sources, name, commit))
+        report = _with_base_warnings(workspace, report, base, prepare)
         is_same = _comparison(invocation, report, base, prepare)
         return replace(report, environments=tuple(_marked(section, is_same) for section in report.environments))
+
+
+def _with_base_warnings(workspace: Workspace, report: Report, base: str, prepare: _Prepare) -> Report:
+    proposal = workspace.updated_merge or workspace.head
+    has_base = cache(lambda: SourceRemote(workspace).has_commit(base))
+    base_sources = {each.environment: base if each.source == proposal else each.source for each in report.environments}
+
+    @cache
+    def base_notices(environment: str) -> tuple[Diagnostic, ...]:
+        source = base_sources.get(environment)
+        with suppress(NylError):
+            if source is not None and environment in workspace.project_at(base).environments:
+                return prepare(environment, source).notices
+        return ()
+
+    def is_on_base(warning: Diagnostic) -> bool:
+        name = warning.environment or ""
+        match warning.code:
+            case Code.UNIT_MISSING:
+                return warning in _missing_unit_warnings(workspace, base)
+            case Code.SECRET_ROTATED:
+                file = SecretsFile(workspace, name, proposal)
+                return not file.current.changed_keys(file.at(base))
+            case Code.PROMOTION_NEEDED:
+                before = workspace.project_at(base).environments.get(name)
+                return before is not None and before.values == workspace.worktree.environments[name].values
+            case Code.ENVIRONMENT_UNKNOWN:
+                return name not in workspace.project_at(base).environments
+        return warning in base_notices(name)
+
+    def marked(problem: Diagnostic) -> Diagnostic:
+        with suppress(NylError):
+            if problem.severity is Severity.WARNING and has_base():
+                return replace(problem, on_base=is_on_base(problem))
+        return problem
+
+    sections = tuple(replace(each, diagnostics=tuple(map(marked, each.diagnostics))) for each in report.environments)
+    return replace(report, environments=sections, diagnostics=tuple(map(marked, report.diagnostics)))
+
+
+def _missing_unit_warnings(workspace: Workspace, commit: str) -> list[Diagnostic]:
+    project = workspace.project_at(commit)
+    renderings = (project.render_adding(environment, Problems()) for environment in project.environments.values())
+    units = (unit for rendering in renderings for unit in rendering.units.values())
+    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+    return list(missing_unit_warnings(workspace, project, tree, units))
 
 
 def _marked(section: EnvironmentReport, is_same: Callable[[str, str], bool]) -> EnvironmentReport:

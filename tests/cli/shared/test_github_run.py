@@ -13,6 +13,7 @@ from tests.support.process.git_processes import GitRecorder
 from tests.support.servers import github_faults as faults
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
 from tests.support.worlds.copies import copied
+from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
 
 
@@ -178,6 +179,34 @@ def test_without_a_state_only_a_difference_from_the_base_is_news(tmp_path, deplo
     report = written_report(json.loads(world.plan("--preview", "-e", name).stdout))
     assert report.has_news == (change != "readme")
     assert bool(report.diagnostics) == deploys
+
+
+def has_news(world, code):
+    planned = opened(world, *trial_merge(world.write("README.md", "New\n"))).plan("--preview", "-e", "dev")
+    assert planned.codes == {code}
+    return written_report(planned.json).has_news
+
+
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_a_removed_environment_is_news_only_in_its_own_pull_request(tmp_path, is_merged):
+    world = World(tmp_path).environment().environment("old").unit("app").initialise("dev", "old")
+    world.reconcile("-e", "dev", "-e", "old")
+    world.remove("environments/old.yaml")
+    if is_merged:
+        world.commit()
+    assert has_news(world, "NYL-ENVIRONMENT-UNKNOWN") != is_merged
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_a_rotation_is_news_only_in_its_own_pull_request(tmp_path, is_merged):
+    world = World(tmp_path).environment().write("nyl.toml", '[secrets]\nprovider = "sops"\nfile = "secrets.yaml"\n')
+    encrypt(world, "secrets.yaml", "token: old-token\n")
+    world.unit("app", env={"secrets": {"TOKEN": "token"}}, idempotent=True).initialise().reconcile()
+    set_secret(world, "secrets.yaml", "token", "new-token")
+    if is_merged:
+        world.commit()
+    assert has_news(world, "NYL-SECRET-ROTATED") != is_merged
 
 
 def test_a_project_with_a_state_is_deployed_even_if_its_workflows_only_plan(tmp_path):
