@@ -62,12 +62,24 @@ def on_current_base(
         base = check_base(workspace, checkout.request, checkout.head, may_merge)
         report = act(workspace)
         if base and may_merge:
-            report = with_base_work(workspace, report, base)
+            compared = with_base_work(workspace, report, base)
+            has_pending_work = any(unit.on_base for section in compared.environments for unit in section.units)
+            if not (has_pending_work and _enables_deployments(workspace, base)):
+                report = compared
         if base and explain:
             report = explain(workspace, report, base)
         return report
 
     return checked
+
+
+def _enables_deployments(workspace: "Workspace", base: str) -> bool:
+    """Return whether the pull request adds the first workflow that deploys. Its merge then starts all pending work."""
+    from nyl.project.scaffold.existing_workflows import action_commands
+    from nyl.project.scaffold.workflow_check import github_files
+
+    before = action_commands(github_files(workspace.tree_at(base)))
+    return "reconcile" not in before and "reconcile" in action_commands(github_files(workspace.root))
 
 
 def checked_out_proposal(workspace: "Workspace") -> "Proposal | None":

@@ -164,6 +164,16 @@ def test_enabling_deployments_gets_one_note_about_the_state(tmp_path, base):
     assert "`nyl state init --all`" in note
 
 
+@pytest.mark.parametrize("has_state", [False, True])
+def test_enabling_deployments_causes_the_pending_work(tmp_path, has_state):
+    world = World(tmp_path).environment().unit("app").write(*PLANS)
+    world.commit()
+    if has_state:
+        world.initialise()
+    opened(world, *trial_merge(with_workflows(world)))
+    assert comment_of(world, "dev", exits=0).startswith("## Plan of `dev`: 1 to execute\n")
+
+
 @pytest.mark.parametrize("deploys", [False, True])
 @pytest.mark.parametrize("change", ["readme", "unit", "environment"])
 def test_without_a_state_only_a_difference_from_the_base_is_news(tmp_path, deploys, change):
