@@ -74,6 +74,14 @@ def test_an_update_reports_the_local_action_that_a_custom_workflow_keeps_using(w
     assert "use the action ./.github/actions/nyl." in world.nyl("update", "github", *HOSTED).stdout
 
 
+@pytest.mark.parametrize("command", ["plan", "reconcile"])
+def test_an_update_suggests_deployments_unless_a_custom_workflow_deploys(world, command):
+    step = {"uses": "acme/nyl@v1", "with": {"command": command}}
+    world.environment().write(".github/workflows/own.yml", yaml.safe_dump({"jobs": {"own": {"steps": [step]}}}))
+    assert ("nyl init --github" in world.nyl("update", "github").stdout) == (command == "plan")
+    assert workflows(world) == {"own"}
+
+
 def test_a_workflow_that_calls_a_deleted_one_is_reported_and_not_updated(world):
     world.environment().nyl("init", "--github", *HOSTED)
     world.remove(".github/workflows/nyl-reconcile.yml").remove(".github/workflows/nyl-deploy.yml")
