@@ -131,8 +131,11 @@ def _comparison(invocation: Invocation, report: Report, base: str, prepare: _Pre
             return True
         if new.contents[name].inputs.fingerprint or hasattr(unit.driver, "complete"):
             values = _fingerprint_values(planned[environment], unit)
-            if _fingerprint(invocation, old, name, values) != _fingerprint(invocation, new, name, values):
-                return False
+            try:
+                if _fingerprint(invocation, old, name, values) != _fingerprint(invocation, new, name, values):
+                    return False
+            except NylError:
+                return False  # the environment's other units can still be compared
         local = ((environment, producer) for producer in unit.needs)
         foreign = ((producer.environment or environment, producer.unit) for producer in unit.foreign)
         # A producer without work changes nothing. The plan lists producers first, so their results are cached.

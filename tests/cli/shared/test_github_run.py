@@ -234,6 +234,13 @@ def test_plans_without_deployments_show_only_changed_units_and_nonempty_plans(tm
     assert "4 units, 2 of them unchanged." in comment
 
 
+def test_a_fingerprint_that_fails_on_the_base_changes_only_its_own_unit(tmp_path):
+    world = World(tmp_path).environment().write(*PLANS).unit("other")
+    world.unit("app", fingerprint=["cat", "VERSION"]).commit()
+    opened(world, *trial_merge(world.write("VERSION", "1")))
+    assert "2 units, 1 of them unchanged." in comment_of(world, "dev", exits=0)
+
+
 def test_an_environment_that_a_release_branch_adds_is_planned_from_its_pull_request(tmp_path: Path) -> None:
     source = {"source": {"revision": "release"}, "protectedRefs": ["release"]}
     world = World(tmp_path).environment("prod", **source).unit("app")
