@@ -134,8 +134,12 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
 
 
 def _has_work(section: Document) -> bool:
-    runs_units = any(unit["action"] != Action.NONE for unit in section["units"].values())
-    return runs_units or bool(section.get("stateChanges") or section.get("unmetAttestations"))
+    return _has_unit_work(section) or bool(section.get("stateChanges"))
+
+
+def _has_unit_work(section: Document) -> bool:
+    changes_units = any(unit["action"] != Action.NONE or "movedFrom" in unit for unit in section["units"].values())
+    return changes_units or bool(section.get("unmetAttestations"))
 
 
 def _has_news(document: Mapping[str, Any]) -> bool:
@@ -147,7 +151,8 @@ def _has_news(document: Mapping[str, Any]) -> bool:
     recurring = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
     if not all(problem.get("onBase") or problem in recurring for problem in document["diagnostics"]):
         return True
-    return any(_has_work(section) for section in sections if not section.get("sameAsBase"))
+    # `stateChanges` does not count, because the source environment of a promotion records every commit.
+    return any(_has_unit_work(section) for section in sections if not section.get("sameAsBase"))
 
 
 def _is_incomplete(unit: Document) -> bool:

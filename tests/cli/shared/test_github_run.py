@@ -13,6 +13,7 @@ from tests.support.process.git_processes import GitRecorder
 from tests.support.servers import github_faults as faults
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
 from tests.support.worlds.copies import copied
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
 
@@ -217,6 +218,22 @@ def test_a_rotation_is_news_only_in_its_own_pull_request(tmp_path, is_merged):
     if is_merged:
         world.commit()
     assert has_news(world, "NYL-SECRET-ROTATED") != is_merged
+
+
+def test_a_new_commit_for_a_promotion_is_not_news_but_a_moved_unit_is(tmp_path):
+    path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
+    world = World(tmp_path).environment().environment("prod", source={"fromPromotion": {"path": "release"}})
+    world.write("release.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
+    world.unit("app", command=["true"]).initialise().reconcile("-e", "dev")
+    world.write("README.md", "New\n").commit()
+    report = written_report(world.plan("-e", "dev").json)
+    assert not report.has_news
+    assert not report.up_to_date
+
+    world.remove("units/app.yaml").unit("web", command=["true"], files=["scripts/app.sh"], movedFrom="app").commit()
+    moved = world.plan("-e", "dev")
+    assert moved.verdicts() == {"web": "none"}
+    assert written_report(moved.json).has_news
 
 
 def test_a_project_with_a_state_is_deployed_even_if_its_workflows_only_plan(tmp_path):
