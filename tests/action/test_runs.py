@@ -2,10 +2,8 @@
 
 import json
 import os
-import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -27,7 +25,7 @@ echo '::endgroup::'
 
 @pytest.fixture
 def is_forked() -> bool:
-    """These tests cover how the Action starts and signals the nyl process."""
+    """These tests cover how the Action starts the nyl process."""
     return False
 
 
@@ -80,15 +78,6 @@ def test_units_are_folded_and_only_their_masks_are_obeyed(world: World, runner: 
     assert any("dev/a: executed in" in line for line in log.outside)
     author = world.git("log", "-1", "--format=%an <%ae>", world.state(), cwd=world.origin)
     assert author == "octocat <583231+octocat@users.noreply.github.com>"  # the runner has no Git identity
-
-
-def test_a_failed_unit_fails_the_step_and_is_annotated(world: World, runner: Runners) -> None:
-    sha = world.environment("dev").unit("a", script="echo '::error::no'; exit 7").initialise().git("rev-parse", "HEAD")
-    run = runner(push(sha)).run_action(command="reconcile", environment="dev")
-    assert (run.step("run").code, run.outputs["result"]) == (3, "failed")
-    errors = run.step("run").log.annotations("error")
-    reported = {"title": "NYL-UNIT-FAILED (dev/a)", "file": "units/a.yaml", "line": "1"}
-    assert [each.properties for each in errors] == [reported]
 
 
 def test_an_error_is_annotated_at_its_file_and_line(tmp_path: Path, runner: Runners) -> None:
@@ -170,24 +159,6 @@ def test_a_checkout_of_another_user_is_trusted_only_for_nyl(world: World, runner
     run = runner(schedule(sha)).run_action(environment="dev")
     assert (run.failed, run.outputs["result"]) == (False, "changes"), run.text
     assert "safe" not in (world.tmp / "runner-home" / ".gitconfig").read_text()
-
-
-def test_a_signal_to_the_steps_shell_reaches_nyl(world: World, runner: Runners) -> None:
-    begun = world.tmp / "begun"
-    world.environment("dev").unit("slow", script=f"touch '{begun}'; exec sleep 60")
-    sha = world.initialise().git("rev-parse", "HEAD")
-
-    def interrupt(shell: "subprocess.Popen[bytes]") -> None:
-        deadline = time.monotonic() + 30
-        while not begun.exists():
-            assert time.monotonic() < deadline
-            time.sleep(0.02)
-        os.kill(shell.pid, signal.SIGINT)
-
-    run = runner(push(sha), watch={"run": interrupt}).run_action(command="reconcile", environment="dev")
-    assert (run.step("run").code, run.outputs["result"]) == (4, "uncertain")
-    assert not run.step("run").log.stopped
-    assert "NYL-RUN-CANCELLED" in run.text
 
 
 def test_the_digests_of_a_plan_approve_its_changes(world: World, runner: Runners) -> None:

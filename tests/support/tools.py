@@ -59,6 +59,11 @@ def docker_programs() -> Path:
     return directory
 
 
+def actions_runner() -> Path:
+    """The conda prefix with GitHub's runner and Node.js."""
+    return tool("actions-runner").resolve().parents[1]
+
+
 def tool(program: str, hint: str = _PINNED) -> Path:
     """Find a program. `hint` explains how to install it."""
     found = shutil.which(program, path=TOOLS / "bin") or shutil.which(program)

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from tests.support.actions.events import Event
+from tests.support.actions.third_party import SCRIPTS, composite_action
 from tests.support.environment import QUIET_GIT, clean_environment, nyl_executable
 from tests.support.servers.gitea import Gitea
 from tests.support.servers.github_server import TOKEN, GitHubServer
@@ -20,7 +21,7 @@ from tests.support.worlds.world import World
 
 _UNKNOWN_KEYS = re.compile(r"^ *(cache-mode|queue): .*\n", re.MULTILINE)
 """act rejects these keys. It has no cache here, and ignores concurrency groups."""
-_SCRIPTS = {
+_SCRIPTS = SCRIPTS | {
     "actions/checkout": """
         case $GITHUB_JOB in
           apply | operate | promote) token=$WRITE_TOKEN && (eval "$AT_GATE") ;;
@@ -34,20 +35,6 @@ _SCRIPTS = {
         git fetch -q --depth=1 origin "${ref:-$GITHUB_SHA}" && git checkout -q FETCH_HEAD
         [ '${{ inputs.persist-credentials }}' = true ] || rm "$RUNNER_TEMP/auth"
     """,
-    # Installing nyl in every job would take too long, so this also puts the nyl of the tests in its place.
-    "actions/setup-python": """
-        action=.github/actions/nyl
-        venv=$RUNNER_TEMP/nyl-$("$PYTHON" -I $action/scripts/action_digest.py $action)
-        mkdir -p "$venv/bin" && ln -sf "$INSTALLED_NYL" "$venv/bin/nyl"
-    """,
-    "actions/cache/restore": "true",
-    "actions/cache/save": "true",
-    "actions/upload-artifact": """
-        mkdir -p "$ARTIFACTS/${{ inputs.name }}"
-        find "${{ inputs.path }}" -type f -exec cp {} "$ARTIFACTS/${{ inputs.name }}" \\;
-    """,
-    "actions/download-artifact": 'cp -r "$ARTIFACTS/${{ inputs.name }}" "${{ inputs.path }}"',
-    "opentofu/setup-opentofu": 'dirname "$TOFU" >> "$GITHUB_PATH"',
 }
 
 
@@ -117,13 +104,8 @@ class Act:
     def _local_actions(self) -> Iterator[str]:
         text = "".join(file.read_text() for file in (self.world.root / ".github").rglob("*.yml"))
         for name, commit in set(re.findall(r"^[ -]*uses: (\S+)@(\w+)", text, re.MULTILINE)):
-            action = {
-                "inputs": {"name": {}, "path": {}, "persist-credentials": {}, "ref": {}},
-                "outputs": {"python-path": {"value": sys.executable}},
-                "runs": {"using": "composite", "steps": [{"shell": "bash", "run": _SCRIPTS[name]}]},
-            }
             directory = self.world.tmp / "actions" / name
             directory.mkdir(parents=True, exist_ok=True)
-            (directory / "action.yml").write_text(json.dumps(action))
+            (directory / "action.yml").write_text(composite_action(_SCRIPTS[name]))
             repository = "/".join(name.split("/")[:2])
             yield f"--local-repository={repository}@{commit}={self.world.tmp / 'actions' / repository}"

@@ -19,6 +19,27 @@ class Event:
     base_ref: str = ""
     repository: str = REPOSITORY
 
+    def context(self, server: str, api: str) -> dict[str, Any]:
+        """Return the part of the `github` context that GitHub sends to a runner, given the URLs of GitHub."""
+        return {
+            "event_name": self.name,
+            "event": dict(self.payload),
+            "sha": self.sha,
+            "ref": self.ref,
+            "ref_name": self.ref.removeprefix("refs/heads/"),
+            "head_ref": self.head_ref,
+            "base_ref": self.base_ref,
+            "repository": self.repository,
+            "repository_owner": self.repository.partition("/")[0],
+            "actor": "octocat",
+            "actor_id": "583231",
+            "run_id": "4711",
+            "run_attempt": "1",
+            "server_url": server,
+            "api_url": api,
+            "workflow": "nyl",
+        }
+
 
 def push(sha: str, ref: str = "refs/heads/main", earlier: Sequence[str] = (), before: str = "0" * 40) -> Event:
     """A push of a branch or of another ref. It adds the `earlier` commits and `sha` to the commit `before`."""

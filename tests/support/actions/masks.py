@@ -11,10 +11,10 @@ from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 
-def job_secrets(job: object, secrets: Mapping[str, str]) -> list[str]:
+def job_secrets(job: object, secrets: Mapping[str, str]) -> dict[str, str]:
     """Return the secrets that GitHub sends to a job: its token, and those that it refers to."""
     names = {"GITHUB_TOKEN", *re.findall(r"secrets\.(\w+)", json.dumps(job))}
-    return [value.strip() for name, value in secrets.items() if name in names]
+    return {name: value.strip() for name, value in secrets.items() if name in names}
 
 
 def unmasked(outputs: Mapping[str, str], values: Iterable[str]) -> dict[str, str]:

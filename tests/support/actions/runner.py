@@ -10,7 +10,7 @@ import os
 import shutil
 import subprocess
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -32,9 +32,6 @@ ACTION = Path(__file__).parents[3]
 """The directory of this project's own action.yml."""
 NO_API = "http://127.0.0.1:0"
 """The API's address unless a test serves one. No server can listen on port 0, so a request fails immediately."""
-
-Watch = Callable[["subprocess.Popen[bytes]"], None]
-"""Is given the shell of a step that has started."""
 
 _ACTION_RUN = 'exec "$RUNNER_TEMP/nyl-program/nyl" action run 2>&1'
 _READ_ONLY = ("wait", "status")
@@ -69,8 +66,7 @@ class ActionsRunner:
     """Runs steps in a workspace, for one event.
 
     `environ` is what the machine has. `actions` says where actions that are not stand-ins lie, by the name before `@`.
-    `watch` is called with the shell of a step of that id, as soon as it has started. Unless `installs`, the
-    Action finds the nyl of the tests already installed.
+    Unless `installs`, the Action finds the nyl of the tests already installed.
 
     If `is_warm`, the Action forks the warm nyl process, and steps that only wait or show the status are skipped. That
     is several times faster. Scripts then need `nyl` on the machine's PATH. If `is_forked`, every step and script
@@ -87,7 +83,6 @@ class ActionsRunner:
         actions: Mapping[str, Path] | None = None,
         stand_ins: Mapping[str, StandIn] | None = None,
         variables: Mapping[str, str] | None = None,
-        watch: Mapping[str, Watch] | None = None,
         installs: bool = False,
         is_warm: bool = False,
         is_forked: bool = False,
@@ -99,7 +94,6 @@ class ActionsRunner:
         self.actions = {"./": ACTION, ".": ACTION, **(actions or {})}
         defaults = {name: each for name, each in STAND_INS.items() if name not in (actions or {})}
         self.stand_ins = {**defaults, **(stand_ins or {})}
-        self.watch = watch or {}
         self.installs = installs
         self.is_warm = is_warm
         self.is_forked = is_forked
@@ -145,7 +139,7 @@ class ActionsRunner:
         defaults = {**_shell_defaults(document), **_shell_defaults(reported)}
         for step in reported["steps"]:
             self._step({**defaults, **step} if "run" in step else step, scope)
-        masked = job_secrets([document.get("env"), reported], values["secrets"])
+        masked = list(job_secrets([document.get("env"), reported], values["secrets"]).values())
         masked += [each.data for step in scope.run.steps for each in step.log.commands if each.name == "add-mask"]
         scope.run.outputs = unmasked(_filled(reported.get("outputs", {}), scope.contexts()), masked)
         return scope.run
@@ -153,26 +147,8 @@ class ActionsRunner:
     def contexts(self, token: str) -> dict[str, Any]:
         """Return the `github` and `runner` contexts."""
         server = self._job_variables.get("GITHUB_SERVER_URL", "https://github.com")
-        github = {
-            "event_name": self.event.name,
-            "event": dict(self.event.payload),
-            "sha": self.event.sha,
-            "ref": self.event.ref,
-            "ref_name": self.event.ref.removeprefix("refs/heads/"),
-            "head_ref": self.event.head_ref,
-            "base_ref": self.event.base_ref,
-            "repository": self.event.repository,
-            "repository_owner": self.event.repository.partition("/")[0],
-            "actor": "octocat",
-            "actor_id": "583231",
-            "run_id": "4711",
-            "run_attempt": "1",
-            "server_url": server,
-            "api_url": self._job_variables.get("GITHUB_API_URL", NO_API),
-            "workspace": str(self.workspace),
-            "workflow": "nyl",
-            "token": token,
-        }
+        api = self._job_variables.get("GITHUB_API_URL", NO_API)
+        github = self.event.context(server, api) | {"workspace": str(self.workspace), "token": token}
         runner = {"temp": str(self.temp), "os": "Linux", "arch": "X64", "tool_cache": str(self.temp / "tools")}
         return {"github": github, "runner": runner}
 
@@ -270,9 +246,6 @@ class ActionsRunner:
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
-        watch = self.watch.get(step.get("id", ""))
-        if watch is not None:
-            watch(process)
         output, _ = process.communicate(timeout=SECONDS)
         return finish_step(self.temp, directory, SECONDS) or (process.returncode, output.decode(errors="replace"))
 

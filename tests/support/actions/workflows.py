@@ -5,11 +5,18 @@ import shutil
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from tests.support.actions.expressions import Contexts, Status
-from tests.support.actions.runner import ActionsRunner, load
+from tests.support.actions.runner import load
 from tests.support.actions.steps import Inputs, StandIn, StepsRun
+
+
+class JobRunner(Protocol):
+    """The simulated runner or the real one."""
+
+    def run_job(self, workflow: Path, job: str, *, token: str, secrets: Mapping[str, str], **contexts: Any) -> StepsRun:
+        """Run a job with the contexts `inputs`, `needs` and `matrix`."""
 
 
 @dataclass(frozen=True)
@@ -20,7 +27,7 @@ class WorkflowRun:
     """
 
     directory: Path
-    runner: Callable[[], ActionsRunner]
+    runner: Callable[[], JobRunner]
     contexts: Mapping[str, Any]
     token: str = ""
     secrets: Mapping[str, str] = field(default_factory=dict)

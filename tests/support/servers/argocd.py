@@ -3,11 +3,9 @@
 The controller's metrics listen on every address, so this must run in a network namespace that has only loopback.
 """
 
-import fcntl
 import os
 import signal
 import socket
-import struct
 import subprocess
 import sys
 import tempfile
@@ -37,13 +35,9 @@ _SERVERS = {
     "--enable-scm-providers=false --metrics-addr=127.0.0.1:8085 --probe-addr=127.0.0.1:8086",
 }
 _CONTROLLERS = "garbage-collector-controller,namespace-controller,persistentvolumeclaim-protection-controller"
-_SET_FLAGS, _UP = 0x8914, 0x1
-"""SIOCSIFFLAGS and IFF_UP. Loopback is down in a new namespace, and `ip` may not be installed."""
 
 
 def main(command: list[str]) -> int:
-    with socket.socket() as handle:
-        fcntl.ioctl(handle, _SET_FLAGS, struct.pack("16sH22x", b"lo", _UP))
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="argocd-") as name, _argocd(Path(name)) as api:
         variables = {DIRECTORY: name, PORT: str(api.port), "KUBECONFIG": f"{name}/kubeconfig"}
