@@ -72,9 +72,11 @@ def test_a_disabled_producer_is_a_warning(world):
 
 def test_the_written_order_decides_between_roots_that_read_each_other(world):
     declare_root(world, "dev/app", "dev/net")
-    assert followed(write_root(world, "dev/net", "dev/app")) == (["net"], ["net and app would wait for each other."])
+    causes = ["app and net would wait for each other.", "net and app would wait for each other."]
+    assert followed(write_root(world, "dev/net", "dev/app")) == ([], causes)
     declare_root(world, "dev/net", "dev/app", dependsOn=["app"])
-    assert followed(world) == ([], ["app and net would wait for each other."])
+    assert followed(world) == ([], causes[:1])
+    assert followed(world, "dev/net") == (["app"], causes[:1])
 
 
 def test_environments_keep_their_stages_and_never_wait_for_each_other(world):

@@ -5,8 +5,8 @@ contradicts the order of the project, is therefore only a warning.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
 
 from nyl.core.diagnostics import Diagnostic, Problems
 from nyl.core.structs import replace
@@ -30,6 +30,7 @@ from nyl.units.source_analysis import Link
 
 _WRITE_ENTRY = "if a unit manages it, add that unit to `spec.dependsOn` with `rerun: true`"
 _BREAK_CYCLE = "move the shared values to a unit that both can read, or use `--reapply` after they change"
+_CHOOSE_ORDER = "add the unit that must run first to `spec.dependsOn` of the other"
 _REORDER_STAGES = "change `github.stages` in nyl.toml, or use `--reapply` after the values change"
 
 
@@ -45,6 +46,7 @@ class ResourceEdges:
         self._reads = cache(self._find_reads)
         self._owners = cache(self._find_owners)
         self._required = cache(self._find_required)
+        self._possible_units = cache(self._find_possible_units)
         self._required_environments = cache(self._find_required_environments)
         self._possible_environments = cache(self._find_possible_environments)
 
@@ -57,17 +59,15 @@ class ResourceEdges:
             return rendering
         units = dict(rendering.units)
         warnings = list(rendering.warnings)
-        needs = {name: set(producers) for name, producers in self._required(environment.name).items()}
         for name, links in reads.items():
             matched, unmatched = self._match(environment.name, units[name], links)
             warnings += self._unmatched_warnings(environment.name, units[name], matched, unmatched)
             for producer, link in matched.items():
-                is_required = producer in needs[name]
-                conflict = None if is_required else self._conflict(environment.name, name, producer, needs)
+                is_required = producer in self._required(environment.name)[name]
+                conflict = None if is_required else self._conflict(environment.name, name, producer)
                 if conflict is not None:
                     warnings.append(unlinked_warning(environment.name, name, link, *conflict))
                     continue
-                needs[name].add(producer)
                 units[name] = _following(environment.name, units[name], producer, is_required=is_required)
         return replace(rendering, units=units, warnings=tuple(warnings))
 
@@ -103,18 +103,10 @@ class ResourceEdges:
                 cause = "what it reads matches no enabled unit"
             yield unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY)
 
-    def _conflict(
-        self, environment: str, unit: str, producer: UnitAddress, needs: Mapping[str, set[UnitAddress]]
-    ) -> tuple[str, str] | None:
+    def _conflict(self, environment: str, unit: str, producer: UnitAddress) -> tuple[str, str] | None:
         """Return why a unit cannot wait for a producer and the fix, or None if it can."""
-
-        def local_needs(name: str) -> Iterator[str]:
-            return (address.unit for address in needs.get(name, ()) if address.environment is None)
-
         if producer.environment is None:
-            if unit in reachable(producer.unit, local_needs):
-                return f"{unit} and {producer} would wait for each other", _BREAK_CYCLE
-            return None
+            return self._local_conflict(environment, unit, producer.unit)
         if producer.environment in self._required_environments(environment):
             return None
         upstream = reachable(producer.environment, self._possible_environments)
@@ -123,6 +115,22 @@ class ResourceEdges:
         if environment in upstream:
             return f"the environments {environment} and {producer.environment} would wait for each other", _BREAK_CYCLE
         return None
+
+    def _local_conflict(self, environment: str, unit: str, producer: str) -> tuple[str, str] | None:
+        cause = f"{unit} and {producer} would wait for each other"
+        if self._requires(environment, producer, unit):
+            return cause, _BREAK_CYCLE
+        # Keeping one edge of the cycle would be a guess. If it is wrong, a failed reader blocks the unit that it needs.
+        if unit in reachable(producer, partial(self._possible_units, environment)):
+            return cause, _CHOOSE_ORDER
+        return None
+
+    def _requires(self, environment: str, unit: str, other: str) -> bool:
+        """Return whether a unit waits for another one anyway, directly or through further units."""
+        return other in reachable(unit, partial(self._required_units, environment))
+
+    def _required_units(self, environment: str, unit: str) -> set[str]:
+        return _local_units(self._required(environment).get(unit, ()))
 
     def _is_later(self, producer: str, consumer: str) -> bool:
         """Return whether the stages list one environment after another. An unlisted producer can move forward."""
@@ -160,6 +168,15 @@ class ResourceEdges:
         expanded, _ = expand_units(environment, self._rendering(environment), driver_of, self.project, Problems())
         return {name: named_producers(environment, unit, driver_of(unit)) for name, unit in expanded.units.items()}
 
+    def _find_possible_units(self, environment: str, unit: str) -> set[str]:
+        """Return the units of its environment that one requires, or reads without contradicting the written order."""
+        required = self._required_units(environment, unit)
+        links = self._reads(environment).get(unit)
+        if links is None:
+            return required
+        matched, _ = self._match(environment, self._rendering(environment).units[unit], links)
+        return required | {other for other in _local_units(matched) if not self._requires(environment, other, unit)}
+
     def _find_required_environments(self, environment: str) -> set[str]:
         return environments_of(address for needs in self._required(environment).values() for address in needs)
 
@@ -182,6 +199,10 @@ class ResourceEdges:
                 rendering = self._directories.add(environment, rendering)
             self._renderings[name] = rendering
         return self._renderings[name]
+
+
+def _local_units(addresses: Iterable[UnitAddress]) -> set[str]:
+    return {address.unit for address in addresses if address.environment is None}
 
 
 def _following(environment: str, unit: RenderedUnit, producer: UnitAddress, *, is_required: bool) -> RenderedUnit:
