@@ -26,6 +26,7 @@ _NEUTRAL_COMMON = frozenset(
     {"enabled", "dependsOn", DEPENDENCY_DIRECTORIES, "approval", "deletionPolicy", "timeout", "movedFrom"}
 )
 _NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")
+_RELEASES_WITHOUT_FOLLOWED_RUNS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 
 
 def defines_field(driver: Driver | None, name: str) -> bool:
@@ -96,17 +97,24 @@ def with_followed_runs(
 ) -> InputRecord:
     """Add the run that last executed each producer whose resources a unit reads. `key` is the unit's execution key.
 
-    A receipt does not name a producer that nyl has linked only since, as after an upgrade. The unit read the resource
-    anyway, so the receipt is still right if the producer had finished by then.
+    A receipt does not name a producer that nyl has linked only since. The unit read the resource anyway, so it runs
+    again only if it missed an execution.
     """
     runs = {}
     for address, producer in producers.items():
         if receipt is not None and receipt.execution_key == key:
             is_new_link = str(address) not in (receipt.dependency_runs or {})
-            if is_new_link and producer.finished_at.ns <= receipt.started_at.ns:
+            if is_new_link and not _missed(receipt, producer):
                 continue
         runs[str(address)] = producer.run
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
+
+
+def _missed(reader: Receipt, producer: Receipt) -> bool:
+    # Such an execution may have changed no output, and an upgrade must not repeat a result that was right.
+    if producer.nyl_version in _RELEASES_WITHOUT_FOLLOWED_RUNS:
+        return False
+    return producer.finished_at.ns > reader.started_at.ns
 
 
 def as_last_executed(

@@ -1,6 +1,7 @@
 """Execution keys and receipts: what decides a unit's key, and what does not."""
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -10,7 +11,8 @@ from hypothesis import strategies as st
 import nyl
 from nyl.core.structs import replace
 from nyl.engine.rules.decision import key_for_receipt
-from nyl.engine.rules.execution_key import execution_key
+from nyl.engine.rules.execution_key import execution_key, rerun_reason, with_followed_runs
+from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputFile, InputRecord, SourceRecord
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import COMMAND, KEY, OTHER_KEY, S, desired, receipt
@@ -135,3 +137,11 @@ def test_a_receipt_whose_key_includes_unused_files_stays_current_until_a_used_fi
     assert key_for_receipt(COMMAND, SPEC, InputRecord((edited, FILE)), stored, recorded) == stored.execution_key
     changed = InputRecord((same, replace(FILE, digest=OTHER_KEY)))
     assert key_for_receipt(COMMAND, SPEC, changed, stored, recorded) == key(inputs=InputRecord(changed.files[1:]))
+
+
+@pytest.mark.parametrize(("version", "reason"), [("0.3.0", ""), ("0.4.0", ""), (nyl.__version__, "net ran again")])
+def test_an_execution_before_the_upgrade_does_not_run_the_reader_of_a_state(version, reason):
+    reader = receipt()
+    producer = receipt(nyl_version=version, finished_at=reader.started_at + timedelta(seconds=1))
+    inputs = with_followed_runs(INPUTS, KEY, reader, {UnitAddress("net"): producer})
+    assert rerun_reason(inputs, reader) == reason
