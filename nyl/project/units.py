@@ -102,6 +102,11 @@ DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
 
 No unit of such a directory is torn down. Deleting a producer's unit file would otherwise delete its protection too.
 """
+DEPENDENCY_RESOURCES = "dependsOnResources"
+"""The field that nyl adds to a spec for the resources that the unit reads and that match no declared unit.
+
+They may belong to a removed or disabled unit, whose teardown must wait.
+"""
 INFERRED = "inferred"
 """Marks the entries that nyl adds to `dependsOn` for `RenderedUnit.inferred`, so that the state shows them too."""
 

@@ -298,6 +298,13 @@ class Dependent(Struct, frozen=True):
     """Set if the unit's Terragrunt files, as now declared, name this directory of the leaving unit."""
     is_retained: bool = False
     """Whether it is a tombstone in another environment, and declares Retain."""
+    resource: str | None = None
+    """Set if the unit's files, as now declared, read this resource of the leaving unit."""
+
+    @property
+    def is_declared_reader(self) -> bool:
+        """Whether its files name the leaving unit, so that no deployment ends the dependency."""
+        return self.directory is not None or self.resource is not None
 
     def __str__(self) -> str:
         if self.unit is None:

@@ -26,7 +26,13 @@ from nyl.engine.rules.retention import Retention
 from nyl.git.repository import is_own_url
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
-from nyl.project.units import DEPENDENCY_DIRECTORIES, DeletionPolicy, UnitAddress, qualified_directory
+from nyl.project.units import (
+    DEPENDENCY_DIRECTORIES,
+    DEPENDENCY_RESOURCES,
+    DeletionPolicy,
+    UnitAddress,
+    qualified_directory,
+)
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot, former_names
 
@@ -257,7 +263,7 @@ class ForeignDependents(Struct, dict=True):
 def recorded_needs(
     desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit], identify: Identify | None = None
 ) -> Needs:
-    """Return the recorded units that each unit may use, through references, `dependsOn` or their directories."""
+    """Return the recorded units that each unit may use, through references, `dependsOn`, directories or resources."""
     by_uid = {document.unit.uid: name for name, document in desired.items() if document.unit.uid}
     known_names = {each for name, document in desired.items() for each in (name, *former_names(document))}
 
@@ -273,15 +279,36 @@ def recorded_needs(
     for name, document in desired.items():
         producers = producers_of(document, observed.get(name))
         used = {local_name(producer, document.unit.environment) for producer in producers}
-        directories = _used_directories(document, observed.get(name))
+        directories = _used(DEPENDENCY_DIRECTORIES, document, observed.get(name))
         if directories:
             used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
+        resources = _used(DEPENDENCY_RESOURCES, document, observed.get(name))
+        if resources:
+            used |= {other for other, each in desired.items() if resources & _claimed(each, observed.get(other))}
         needs[name] = frozenset(need for need in used if need and need in desired and need != name)
     return needs
 
 
-def declared_readers(workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit) -> list[Dependent]:
-    """Return the declared units that name the directory of a leaving unit of their own environment."""
+def declared_readers(
+    workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
+) -> list[Dependent]:
+    """Return the declared units that name a resource or the directory of a leaving unit of their own environment."""
+    resources = _claimed(document, observed)
+    return [*_resource_readers(prepared, resources), *_directory_readers(workspace, prepared, document)]
+
+
+def _claimed(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    confirmed = observed.claims if observed else None
+    return {*(document.claims or ()), *(confirmed or ())}
+
+
+def _resource_readers(prepared: PreparedEnvironment, resources: set[str]) -> Iterator[Dependent]:
+    for name, unit in prepared.units.items():
+        if read := resources.intersection(unit.rendered.spec.get(DEPENDENCY_RESOURCES, ())):
+            yield Dependent(name, resource=min(read))
+
+
+def _directory_readers(workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit) -> list[Dependent]:
     named = {name: unit.rendered.spec.get(DEPENDENCY_DIRECTORIES, ()) for name, unit in prepared.units.items()}
     if not any(named.values()):
         return []
@@ -374,7 +401,9 @@ def are_local(users: Iterable[Dependent]) -> bool:
 
 def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
     """Return the fix for a teardown that tombstones or other environments block."""
-    reader = next((user for user in users if user.directory is not None), None)
+    reader = next((user for user in users if user.is_declared_reader), None)
+    if reader is not None and reader.resource is not None:
+        return f"restore the unit {unit}, or change {reader} so that it no longer reads {reader.resource}"
     if reader is not None:
         edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
         return f"restore the unit {unit}, or {edit}"
@@ -437,9 +466,12 @@ def _references_to(
         names = RecordedNames(producer)
     recorded = names.state.desired.get(unit) if names else None
     directory = _directory_of(recorded) if recorded else None
+    resources = _claimed(recorded, names.state.observed.get(unit)) if names and recorded else set()
     found = set()
     for document, observed in _possible_units(state):
-        if directory in _used_directories(document, observed):
+        if directory in _used(DEPENDENCY_DIRECTORIES, document, observed):
+            found.add(document.unit.name)
+        if resources & _used(DEPENDENCY_RESOURCES, document, observed):
             found.add(document.unit.name)
         commits = _deployed_commits(document, observed)
         for used in producers_of(document, observed):
@@ -474,14 +506,11 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
     return tree.resolve(source.path).path
 
 
-def _used_directories(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the `DEPENDENCY_DIRECTORIES` of a unit's newest version and of its last success."""
+def _used(field: str, document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    """Return the directories or resources that a field lists in a unit's newest version and in its last success."""
     if not may_exist(document, observed):
         return set()
-    directories = set()
-    for version in _deployed_versions(document, observed):
-        directories.update(version.spec.get(DEPENDENCY_DIRECTORIES, ()))
-    return directories
+    return {each for version in _deployed_versions(document, observed) for each in version.spec.get(field, ())}
 
 
 def _deployed_commits(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:

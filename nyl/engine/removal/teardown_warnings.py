@@ -387,7 +387,7 @@ def _consumers_fix(deletions: Deletions, unit: str, users: Sequence[Dependent], 
     decisions = deletions.record.decisions
     fix = dependents_fix(environment, unit, users)
     anyway = _despite_dependents(deletions.record.documents[unit], decisions[unit], request)
-    if unit in deletions.record.overridable or any(user.directory is not None for user in users):
+    if unit in deletions.record.overridable or any(user.is_declared_reader for user in users):
         return Clauses(fix, anyway)
     if not are_local(users):
         return fix

@@ -113,7 +113,7 @@ from nyl.engine.rules.teardown import (
 from nyl.project.resources import Environment
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import DesiredUnit, Work
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy, TeardownOrder
 from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
@@ -127,7 +127,7 @@ TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder,
 """Tears down a recorded unit."""
 
 _ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
-_FindReaders = Callable[[DesiredUnit], Iterable[Dependent]]
+_FindReaders = Callable[[DesiredUnit, ObservedUnit | None], Iterable[Dependent]]
 
 _Waits = dict[str, frozenset[str]]
 """Unit -> the waiting teardowns that block its producers: its own, or else those of its consumers."""
@@ -162,7 +162,7 @@ class LifecycleWork(Struct):
     """The states of the other environments, which `foreign` reads."""
     preview: "PreviewTeardowns | None" = None
     """Set in a preview environment, where it also provides `read` and `run`."""
-    declared_readers: _FindReaders = lambda _: ()
+    declared_readers: _FindReaders = lambda *_: ()
     """Returns the declared units whose Terragrunt files name a leaving unit's directory."""
     current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
     """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
@@ -707,12 +707,13 @@ class Teardowns:
         return found
 
     def _remaining_readers(self, document: DesiredUnit) -> list[Dependent]:
-        """Return the units that stay and whose Terragrunt files name a unit's directory.
+        """Return the units that stay and whose files name a unit's directory or read its resources.
 
         Deleting a producer's unit file also deletes the edges that were derived from it, so the graph lacks these.
         """
         gone = self._graph.leaving | self.ledger.dropped
-        return [reader for reader in self.work.declared_readers(document) if reader.unit not in gone]
+        readers = self.work.declared_readers(document, self.ledger.observed_of(document.unit.name))
+        return [reader for reader in readers if reader.unit not in gone]
 
     def _refuse(self, name: str, users: Sequence[Dependent], foreign: Sequence[Dependent]) -> None:
         others = self.work.others

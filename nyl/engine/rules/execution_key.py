@@ -17,13 +17,22 @@ from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Explanation, ValueChange
 from nyl.engine.rules.attempts import last_success
-from nyl.project.units import DEPENDENCY_DIRECTORIES, UnitAddress
+from nyl.project.units import DEPENDENCY_DIRECTORIES, DEPENDENCY_RESOURCES, UnitAddress
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit, Receipt
 from nyl.units.driver import Driver
 
 _MAX_VALUE_LENGTH = 500
 _NEUTRAL_COMMON = frozenset(
-    {"enabled", "dependsOn", DEPENDENCY_DIRECTORIES, "approval", "deletionPolicy", "timeout", "movedFrom"}
+    {
+        "enabled",
+        "dependsOn",
+        DEPENDENCY_DIRECTORIES,
+        DEPENDENCY_RESOURCES,
+        "approval",
+        "deletionPolicy",
+        "timeout",
+        "movedFrom",
+    }
 )
 _NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")
 _RELEASES_WITHOUT_FOLLOWED_RUNS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")

@@ -255,7 +255,7 @@ def test_a_declared_unit_of_the_same_environment_protects_a_terraform_directory(
     commit = commits.of({"net": tofu("net")})
     units = check(unit("app", dependsOnDirectories=[directory]), unit("web"))
     prepared = SimpleNamespace(units=units, source=SimpleNamespace(commit=commit))
-    assert [each.unit for each in declared_readers(commits.checkout(commit), prepared, document)] == readers
+    assert [each.unit for each in declared_readers(commits.checkout(commit), prepared, document, None)] == readers
 
 
 @table("is_own, readers", {"the project's own URL": (True, ["app"]), "another URL": (False, [])})
@@ -265,7 +265,7 @@ def test_a_symlink_is_only_resolved_for_a_module_of_the_projects_repository(worl
     source = SimpleNamespace(commit=world.commit(push=False))
     prepared = SimpleNamespace(units=check(unit("app", dependsOnDirectories=["modules/net"])), source=source)
     url = world.git("remote", "get-url", "origin") if is_own else "file:///modules.git"
-    assert [each.unit for each in declared_readers(workspace(world), prepared, from_repository(url))] == readers
+    assert [each.unit for each in declared_readers(workspace(world), prepared, from_repository(url), None)] == readers
 
 
 READER = applied("app", READS_NET)

@@ -333,7 +333,7 @@ def test_only_a_consumer_with_resources_stops_a_teardown(fields: Any, uid: str |
 
 @pytest.mark.parametrize(("reader", "status"), [("web", "has-dependents"), ("a", "ready")])
 def test_a_terragrunt_file_stops_a_teardown_unless_its_own_unit_leaves(reader: str, status: str) -> None:
-    teardowns = agenda(left(removable("a")), declared_readers=lambda _: [Dependent(reader, directory="a")])
+    teardowns = agenda(left(removable("a")), declared_readers=lambda *_: [Dependent(reader, directory="a")])
     teardowns.preview()
     assert statuses(teardowns) == {"a": status}
 

@@ -100,6 +100,20 @@ def test_a_held_or_removed_producer_neither_blocks_nor_runs_its_reader(world):
     assert executed(world, "-e", "dev") == set()
 
 
+@pytest.mark.parametrize("producer", [DB, DNS])
+def test_a_removed_producer_stays_until_its_state_is_no_longer_read(world, producer):
+    declare_root(declare_root(world, producer), APP, producer).initialise("dev", "shared").reconcile(*BOTH)
+    write_root(world, APP, producer, value="v2").remove(f"units/{producer}.yaml").commit()
+    world.reconcile(*BOTH, "--allow-teardown", exits=2)
+    write_root(world, APP, extra='output "broken" { value = var.missing }').commit()
+    world.reconcile(*BOTH, "--allow-teardown", exits=3)
+    assert json.loads(state_path(world, producer).read_text())["resources"]
+
+    write_root(world, APP).commit()
+    world.reconcile(*BOTH, "--allow-teardown")
+    assert not json.loads(state_path(world, producer).read_text())["resources"]
+
+
 def test_a_new_link_runs_the_reader_only_if_it_missed_an_execution(world):
     unlinked = {"dependsOn": [{"unit": "db", "rerun": False}]}
     declare_root(declare_root(world, DB), APP, DB, **unlinked).initialise("dev").reconcile()

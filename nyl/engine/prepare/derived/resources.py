@@ -25,7 +25,7 @@ from nyl.engine.prepare.units import expand_units, requires_directories
 from nyl.engine.rules.stages import listed_stage, unlisted_stage
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
-from nyl.project.units import INFERRED, RenderedUnit, UnitAddress
+from nyl.project.units import DEPENDENCY_RESOURCES, INFERRED, RenderedUnit, UnitAddress
 from nyl.units.source_analysis import Link
 
 _WRITE_ENTRY = "if a unit manages it, add that unit to `spec.dependsOn` with `rerun: true`"
@@ -62,6 +62,7 @@ class ResourceEdges:
         for name, links in reads.items():
             matched, unmatched = self._match(environment.name, units[name], links)
             warnings += self._unmatched_warnings(environment.name, units[name], matched, unmatched)
+            units[name] = _with_resources(units[name], unmatched)
             for producer, link in matched.items():
                 is_required = producer in self._required(environment.name)[name]
                 conflict = None if is_required else self._conflict(environment.name, name, producer)
@@ -203,6 +204,11 @@ class ResourceEdges:
 
 def _local_units(addresses: Iterable[UnitAddress]) -> set[str]:
     return {address.unit for address in addresses if address.environment is None}
+
+
+def _with_resources(unit: RenderedUnit, links: Iterable[Link]) -> RenderedUnit:
+    resources = sorted({link.target for link in links if link.target is not None})
+    return replace(unit, spec={**unit.spec, DEPENDENCY_RESOURCES: resources}) if resources else unit
 
 
 def _following(environment: str, unit: RenderedUnit, producer: UnitAddress, *, is_required: bool) -> RenderedUnit:
