@@ -163,7 +163,7 @@ class LifecycleWork(Struct):
     preview: "PreviewTeardowns | None" = None
     """Set in a preview environment, where it also provides `read` and `run`."""
     declared_readers: _FindReaders = lambda *_: ()
-    """Returns the declared units whose Terragrunt files name a leaving unit's directory."""
+    """Returns the declared units whose files name a leaving unit's directory or read its resources."""
     current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
     """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
 

@@ -1,6 +1,6 @@
 """Make a unit follow the units whose resources it reads, as a module does with `terraform_remote_state`.
 
-Nobody wrote these dependencies, and the project may work without them. A read that matches no unit, or that
+No unit declares these dependencies, and the project may work without them. A read that matches no unit, or that
 contradicts the order of the project, is therefore only a warning.
 """
 
