@@ -148,6 +148,8 @@ def _has_news(document: Mapping[str, Any]) -> bool:
     if not is_successful_plan or "policyChanges" in document:
         return True
     sections = document["environments"].values()
+    if any(section.get("specChanges") for section in sections):
+        return True
     recurring = [problem for section in sections if section.get("sameAsBase") for problem in section["diagnostics"]]
     if not all(problem.get("onBase") or problem in recurring for problem in document["diagnostics"]):
         return True
@@ -170,6 +172,7 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
                 "project": section.project,
                 "stateChanges": section.state_changes or None,
                 "unmetAttestations": section.unmet_attestations or None,
+                "specChanges": section.spec_changes or None,
                 "sameAsBase": section.same_as_base or None,
                 "desired": section.desired,
                 "observed": section.observed,

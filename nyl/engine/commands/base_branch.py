@@ -36,7 +36,28 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
         prepare = cache(lambda name, commit: _prepare(workspace, sources, name, commit))
         report = _with_base_warnings(workspace, report, base, prepare)
         is_same = _comparison(invocation, report, base, prepare)
-        return replace(report, environments=tuple(_marked(section, is_same) for section in report.environments))
+        sections = (_with_spec_changes(workspace, _marked(section, is_same), base) for section in report.environments)
+        return replace(report, environments=tuple(sections))
+
+
+def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: str) -> EnvironmentReport:
+    """Set `spec_changes` for an edit that the units' actions do not show, such as a new deletion policy."""
+    proposal = workspace.updated_merge or workspace.head
+    has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
+    if has_own_work or section.source != proposal or not (section.state_changes or section.is_new):
+        return section
+    name = section.environment
+    with suppress(NylError):
+        if SourceRemote(workspace).has_commit(base):
+            return replace(section, spec_changes=_specs(workspace, name, base) != _specs(workspace, name, proposal))
+    return replace(section, spec_changes=True)
+
+
+def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, Mapping[str, Any]]:
+    project = workspace.project_at(commit)
+    if environment not in project.environments:
+        return {}
+    return {name: unit.spec for name, unit in project.render(project.environments[environment]).units.items()}
 
 
 def _with_base_warnings(workspace: Workspace, report: Report, base: str, prepare: _Prepare) -> Report:

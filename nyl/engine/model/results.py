@@ -433,6 +433,8 @@ class EnvironmentReport(Struct, frozen=True):
     """Set by `nyl preview`."""
     same_as_base: bool = False
     """plan: the environment has no state, and the pull request changes none of its units."""
+    spec_changes: bool = False
+    """plan: the pull request edits or removes a unit, but causes no action."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

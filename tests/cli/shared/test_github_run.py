@@ -236,6 +236,24 @@ def test_a_new_commit_for_a_promotion_is_not_news_but_a_moved_unit_is(tmp_path):
     assert written_report(moved.json).has_news
 
 
+@pytest.mark.parametrize("policy", [{}, {"approval": "manual"}, {"deletionPolicy": "Retain"}])
+def test_a_changed_policy_is_news_only_in_its_own_pull_request(tmp_path, policy):
+    world = World(tmp_path).environment().unit("app").unit("db").initialise()
+    world.reconcile()
+    world.unit("db", deletionPolicy="Retain").commit()
+    world.unit("app", **policy).write("README.md", "New\n")
+    planned = opened(world, *trial_merge(world)).plan("--preview", "-e", "dev")
+    assert planned.verdicts() == {"app": "none", "db": "none"}
+    assert written_report(planned.json).has_news == bool(policy)
+
+
+def test_a_removed_unit_is_news_without_a_state(tmp_path):
+    world = World(tmp_path).environment().unit("app").unit("db").write(*PLANS)
+    world.commit()
+    planned = opened(world, *trial_merge(world.remove("units/db.yaml"))).plan("--preview", "-e", "dev")
+    assert written_report(planned.json).has_news
+
+
 def test_a_project_with_a_state_is_deployed_even_if_its_workflows_only_plan(tmp_path):
     world = World(tmp_path).environment().unit("app").write(*PLANS).initialise()
     opened(world, *trial_merge(world.environment("prod")))
