@@ -43,8 +43,10 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
 def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: str) -> EnvironmentReport:
     """Set `spec_changes` for an edit that the units' actions do not show, such as a new deletion policy."""
     proposal = workspace.updated_merge or workspace.head
+    if proposal is None or section.source != proposal:
+        return section
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
-    if has_own_work or section.source != proposal or not (section.state_changes or section.is_new):
+    if has_own_work or not (section.state_changes or section.is_new):
         return section
     name = section.environment
     with suppress(NylError):
