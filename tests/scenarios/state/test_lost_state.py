@@ -29,6 +29,13 @@ def follow(world: World, stopped: Invocation, cwd: Path, command: str = "git pus
     shell(world, "\n".join(commands), cwd)
 
 
+def filter_repo(world: World, options: str) -> None:
+    # It starts with the oldest tip, and replaces a commit's ID in messages only after it has rewritten that commit.
+    backdate = "GIT_COMMITTER_DATE=2020-01-01T00:00:00Z git commit --allow-empty -m Old && git push origin main"
+    shell(world, backdate, world.root)
+    shell(world, f"{tool('git-filter-repo', 'run `scripts/tools --system`')} --force {options}", world.origin)
+
+
 def stops(world: World, cwd: Path, *commands: str) -> Invocation:
     for command in commands:
         stopped = world.nyl(*command.split(), "-e", "dev", cwd=cwd, exits=1)
@@ -114,7 +121,7 @@ def test_the_fix_after_a_purge_keeps_newer_results(world: World, purge: str, opt
     laptop = deployed(world.write("key.pem", "secret")).clone("laptop", *options)
     world.nyl("status", "-e", "dev", cwd=laptop)
     (world.tmp / "secrets.txt").write_text("hunter2==>removed")
-    shell(world, f"{tool('git-filter-repo', 'run `scripts/tools --system`')} --force {purge}", world.origin)
+    filter_repo(world, purge)
     world.reconcile("--reapply", "--unit", "account", "--approve", "account", "--reason", "new", cwd=world.clone("ci"))
     shell(world, "git fetch && git reset --hard origin/main", laptop)
     stopped = stops(world.forget(), laptop, "status")
