@@ -140,8 +140,7 @@ def test_a_purge_of_several_runs_is_not_mistaken_for_a_reset(world: World, last:
     options = {"hold": "--unit account --reason frozen", "attest": "--name qa --result pass"}
     for command in last:
         world.nyl(command, "-e", "dev", *options[command].split())
-    filter_repo = tool("git-filter-repo", "run `scripts/tools --system`")
-    shell(world, f"{filter_repo} --force --path key.pem --invert-paths", world.origin)
+    filter_repo(world, "--path key.pem --invert-paths")
     world.nyl("state", "check", "-e", "dev", cwd=world.clone("ci", "--depth=1"))
     world.git("update-ref", DESIRED, f"{DESIRED}~2", cwd=world.origin)
     stops(world.forget(), world.clone("new"), "status")
