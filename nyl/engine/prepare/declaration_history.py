@@ -18,7 +18,15 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.declarations import Declaration, Lineage, find_lineage, policy_of, selected_declaration
-from nyl.git.history import changed_blobs, commit_graph, deepening, fetch_between, fetch_merge_base, lacks_parents
+from nyl.git.history import (
+    changed_blobs,
+    commit_graph,
+    deepening,
+    fetch_between,
+    fetch_merge_base,
+    lacks_parents,
+    search_history,
+)
 from nyl.project.config import FILE_NAME
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import RESOURCES, Environment
@@ -133,10 +141,13 @@ class DeclarationHistory:
         now = _ownership(self.under_any_name(unit, names, source))
         if base is not None and _ownership(self.under_any_name(unit, names, base)) != now:
             return True
-        for _ in deepening(self._remote.refs, tip):
+        refs = self._remote.refs
+        for _ in deepening(refs, tip):
             history = _History(self._workspace, tip, base)
             declared = partial(self._declared, unit, names, history, {})
-            if any(_ownership(declared(commit)) != now for commit in history.graph):
+            different = (commit for commit in history.graph if _ownership(declared(commit)) != now)
+            # A shallow clone can reach an ancestor of `base` through a merged branch, and not know it as one.
+            if any(base is None or not search_history(refs, commit, [base]) for commit in different):
                 return True
             if history.is_complete(tuple(history.graph)):
                 return False
