@@ -58,6 +58,7 @@ from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.images.builders import _builder_failure
 from nyl.units.outcomes import Failed, Planned, PlanOutcome, ResourceChange, Uncertain
 from nyl.units.publication.kubectl import ClusterClient
+from nyl.units.publication.manifest_changes import classified_diffs
 from nyl.units.publication.removal import await_removal
 from nyl.units.publication.waiting import ClusterObservation
 from nyl.units.terraform.analysis.evaluation import Scope
@@ -279,6 +280,11 @@ def reapply_options(unit: str, *, unsafe: bool, policy: ApprovalPolicy | None = 
     """Format the `nyl reconcile` options that rerun a current unit, including --approve if it is `unsafe`."""
     approval = f" {approve_option(unit, policy, digest)}" if unsafe else ""
     return f"--unit {unit} --reapply --reason <text>{approval}"
+
+
+def manifest_diffs(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[str]:
+    """Yield the texts of `classified_diffs`."""
+    return (diff.text for diff in classified_diffs(old, new))
 
 
 def missing_approval_reason(subject: ApprovalSubject, approval: Consent | None, need: str) -> str:

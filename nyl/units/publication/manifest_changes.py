@@ -1,12 +1,13 @@
 """Describe changed manifests as resource actions and as diffs without Secret data."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.canonical import digest_bytes
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.yaml.io import dump
@@ -86,11 +87,6 @@ def classified_diffs(old: _Files, new: _Files) -> list[ManifestDiff]:
     paths = sorted(old.keys() | new.keys(), key=lambda path: (path not in new, path not in old, path))
     diffs = [_diff(path, old.get(path), new.get(path)) for path in paths]
     return sorted(diffs, key=lambda diff: diff.kind)
-
-
-def manifest_diffs(old: _Files, new: _Files) -> Iterator[str]:
-    """Yield the texts of `classified_diffs`."""
-    return (diff.text for diff in classified_diffs(old, new))
 
 
 def redacted_diff(path: str, old: bytes | None, new: bytes | None) -> str:
@@ -180,3 +176,6 @@ def _parse(path: str, content: bytes | None) -> _Object | None:
     except (NylError, UnicodeDecodeError):
         return None
     return manifests[0].value if len(manifests) == 1 else None
+
+
+offer_released_names(__name__)

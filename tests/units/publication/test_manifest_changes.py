@@ -2,7 +2,7 @@ import pytest
 
 from nyl.kubernetes.model.manifests import ObjectIdentity
 from nyl.kubernetes.model.tree import FileFacts
-from nyl.units.publication.manifest_changes import DiffKind, classified_diffs, manifest_diffs, resource_changes
+from nyl.units.publication.manifest_changes import DiffKind, classified_diffs, resource_changes
 
 SECRET = b"{apiVersion: v1, kind: Secret, metadata: {name: a}, data: {same: cnry}, stringData: {key: cnry1}}"
 OBJECT = b"apiVersion: v1\nkind: Thing\nmetadata: {name: a}\nratio: 1.50\n"
@@ -20,12 +20,12 @@ OBJECT = b"apiVersion: v1\nkind: Thing\nmetadata: {name: a}\nratio: 1.50\n"
 )
 def test_diffs_never_contain_secret_data(content: bytes) -> None:
     old, new = {"changed": content, "removed": content}, {"changed": content.replace(b"y1", b"y2"), "added": content}
-    assert ["cnry" in diff for diff in manifest_diffs(old, new)] == [False] * 3
+    assert ["cnry" in diff.text for diff in classified_diffs(old, new)] == [False] * 3
 
 
 def test_changed_secret_keys_are_marked() -> None:
-    [diff] = manifest_diffs({"a": SECRET}, {"a": SECRET.replace(b"y1", b"y2")})
-    [added] = [line for line in diff.splitlines() if line.startswith("+ ")]
+    [diff] = classified_diffs({"a": SECRET}, {"a": SECRET.replace(b"y1", b"y2")})
+    [added] = [line for line in diff.text.splitlines() if line.startswith("+ ")]
     assert added.replace('"', "").replace("'", "") == "+  key: (sensitive value, changed)"
 
 
