@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.prepare.states import States, declared_environment
 from nyl.engine.promotion.decision import PromoteRequest, Promotion, Search, read_states, rejection_notice
 from nyl.engine.promotion.requirements import describe_rejection, recorded_evidence
-from nyl.engine.promotion.stages import Stages
+from nyl.engine.promotion.stages import Stages, skip_if_unreadable
 from nyl.engine.promotion.states import SettledState, SettledStates
 from nyl.engine.promotion.values import select_values
 from nyl.engine.rules.approvals import Approver
@@ -98,13 +98,10 @@ def _summaries_of_previous(search: Search, stages: Stages) -> tuple[FailureSumma
     previous = search.previous
     if previous is None or previous.failure_summaries:
         return ()
-    try:
-        state = search.states.named(previous.state.desired_commit)
-        return stages.failure_summaries(search.path, state) if state else ()
-    except NylError as error:  # A summary only saves time, so it must not prevent a promotion.
-        if error.diagnostic.code is Code.RUN_CANCELLED:
-            raise
-        return ()
+    with skip_if_unreadable():
+        if state := search.states.named(previous.state.desired_commit):
+            return stages.failure_summaries(search.path, state)
+    return ()
 
 
 def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
@@ -161,15 +158,12 @@ def rejected_promotions(
         path = paths.get(record.path)
         if path is None or path.to_environment != snapshot.environment:
             continue
-        try:
+        with skip_if_unreadable():
             source = stages.log(declared_environment(workspace, path.from_environment).name).states
             request = PromoteRequest(path.name)
             now = workspace.clock.now()
             search = Search(path, request, source, snapshot.promotions, now, paths, stages)
             yield from rejection_notice(search, record, severity)
-        except NylError as error:
-            if error.diagnostic.code is Code.RUN_CANCELLED:
-                raise
 
 
 def _with_overrides(record: PromotionRecord, search: Search, promotion: Promotion) -> PromotionRecord:

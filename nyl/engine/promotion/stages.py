@@ -1,6 +1,7 @@
 """Collect what a promotion's target and all earlier stages have recorded about a version."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import chain, islice
 
@@ -131,11 +132,9 @@ class Stages:
         tuple(self._of_stage(check, path.from_environment, state.settled.source_commit, state, ()))
         summaries = []
         for environment in check.visited:
-            try:
+            # A summary only saves time, so it must not prevent a promotion.
+            with skip_if_unreadable():
                 summaries.append(self._failure_summary(check, environment))
-            except NylError as error:  # A summary only saves time, so it must not prevent a promotion.
-                if error.diagnostic.code is Code.RUN_CANCELLED:
-                    raise
         return tuple(summaries)
 
     def _failure_summary(self, check: _Check, environment: str) -> FailureSummary:
@@ -279,6 +278,16 @@ class Stages:
             is_deleted = error.diagnostic.code is Code.STATE_MISSING
             return [] if is_deleted else [UnreadableStage(name, error.diagnostic.message.rstrip("."))]
         return [rejection for rejection in found if not (delivery and is_overridden(rejection, delivery))]
+
+
+@contextmanager
+def skip_if_unreadable() -> Iterator[None]:
+    """Leave the block if it cannot read a stage. A cancellation still ends the command."""
+    try:
+        yield
+    except NylError as error:
+        if error.diagnostic.code is Code.RUN_CANCELLED:
+            raise
 
 
 def _is_same_failure(stored: Attestation | None, failure: CommitResult) -> bool:
