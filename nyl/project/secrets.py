@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.text import text_problem
+from nyl.core.tool_result import NOT_ON_PATH
 from nyl.project.config import SecretsConfig, SecretsProviderKind
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 
 _PREFIX = "NYL_SECRET_"
+_RUN_MANUALLY = "run it manually to see the error"
 _TIMEOUT_SECONDS = 60.0
 _DOTENV = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s|#[^\n]*\n)*(?:export[ \t]+)?[\w.-]+[ \t]*=")
 """Matches text whose first entry is `KEY=`."""
@@ -137,7 +139,7 @@ def _could_be_committed(path: Path, repository: "Repository") -> bool:
 
 def read_command(argv: Sequence[str], run: RunProgram) -> dict[str, str]:
     """Read secrets from the JSON object that a command prints. Raises NYL-SECRET-UNAVAILABLE."""
-    return secret_values(_run_provider(argv, argv[0], run), f"the output of {argv[0]}")
+    return secret_values(_run_provider(argv, run, _RUN_MANUALLY), f"the output of {argv[0]}")
 
 
 def read_sops(path: Path, run: RunProgram) -> dict[str, str]:
@@ -146,10 +148,12 @@ def read_sops(path: Path, run: RunProgram) -> dict[str, str]:
         fix = "create the file with `sops`, or correct `secrets.file` in nyl.toml"
         raise unavailable(f"{path} was not found", fix)
     argv = ("sops", "--decrypt", "--output-type", "json", str(path))
-    return secret_values(_run_provider(argv, "sops", run), f"the decrypted content of {path}")
+    fix = f"set its key, such as `SOPS_AGE_KEY`, or {_RUN_MANUALLY}"
+    return secret_values(_run_provider(argv, run, fix), f"the decrypted content of {path}")
 
 
-def _run_provider(argv: Sequence[str], program: str, run: RunProgram) -> bytes:
+def _run_provider(argv: Sequence[str], run: RunProgram, failure_fix: str) -> bytes:
+    program = argv[0]
     try:
         return run(argv, _TIMEOUT_SECONDS)
     except TimeoutError:
@@ -157,9 +161,9 @@ def _run_provider(argv: Sequence[str], program: str, run: RunProgram) -> bytes:
             f"{program} timed out after {_TIMEOUT_SECONDS:.0f} s", "run it manually to check for a prompt"
         ) from None
     except FileNotFoundError:
-        raise unavailable(f"{program} is not installed", f"install {program}, or put it on PATH") from None
+        raise unavailable(f"{program} {NOT_ON_PATH}", f"install {program}, or put it on PATH") from None
     except OSError as error:
-        raise unavailable(f"{program} failed ({error})", "run it manually to see the error") from None
+        raise unavailable(f"{program} failed ({error})", failure_fix) from None
 
 
 def secret_values(data: bytes, what: str) -> dict[str, str]:

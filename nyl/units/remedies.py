@@ -44,7 +44,7 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
         return f"remove `{partial[1]}` from `{partial[2]}`" if partial[1] else "make the plan cover the whole module"
     if _REQUIRED_VERSION.search(message):
         return "install a version that meets `required_version`, and set it in `spec.version` or put it first on PATH"
-    if category == FailureCategory.START and NOT_ON_PATH in message:
+    if category in (FailureCategory.START, FailureCategory.CREDENTIALS) and NOT_ON_PATH in message:
         return Sentence(_INSTALL)
     if category == FailureCategory.OUTPUTS:
         output = _OUTPUT.search(message)

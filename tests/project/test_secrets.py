@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.project.config import SecretsConfig, SecretsProviderKind
 from nyl.project.secrets import RunProgram, SecretsProvider, secret_values, secrets_provider
+from nyl.units.remedies import remedy
 from tests.project.repositories import commit_all, new_repository
 
 CANARY = "c4nary-value"
@@ -99,9 +101,21 @@ def test_sops_decrypts_the_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("error", "step"), [(FileNotFoundError(), "install the program"), (ChildProcessError(), "set the credentials")]
+)
+def test_the_step_after_a_failure_of_sops_fits_its_cause(tmp_path: Path, error: OSError, step: str) -> None:
+    (tmp_path / "enc.yaml").write_text("a: ENC[x]\n")
+    found = provider(tmp_path, SecretsConfig(SecretsProviderKind.SOPS, "enc.yaml"), Mock(side_effect=error))
+    with pytest.raises(NylError) as caught:
+        found.get(["a"])
+    assert remedy(caught.value.diagnostic.message, "credentials").startswith(step)
+    assert ("`SOPS_AGE_KEY`" in caught.value.diagnostic.fix) == ("credentials" in step)
+
+
+@pytest.mark.parametrize(
     ("error", "said"),
     [
-        (FileNotFoundError(2, "No such file"), "not installed"),
+        (FileNotFoundError(2, "No such file"), "not found on PATH"),
         (TimeoutError(), "timed out"),
         (ChildProcessError("exit code 3"), "exit code 3"),
     ],
