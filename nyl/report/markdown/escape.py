@@ -27,6 +27,8 @@ _WORD = re.compile(rf"{_LETTERS}|\d{{1,6}}")
 _WORDS = re.compile(rf"(?:(?:(?:{_LETTERS})[,;:.!?]?|\d{{1,6}}[,;:!?]?)(?: |$))*")
 _COMMIT = re.compile(r"(?<![A-Za-z])[A-Fa-f]{7,}(?![A-Za-z])")
 _ENDING = re.compile(r"[,;:.!?]$")
+_OPENS = re.compile(r"\([^()]+")
+_CLOSES = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"(?<![`\w])`([^`]+)`([,;:.!?]?)(?![`\w])")
 _TAB = 4
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
@@ -35,18 +37,19 @@ _HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
 
 
 class _Token(NamedTuple):
-    """A word or code span with its trailing punctuation."""
+    """A word or code span with its surrounding punctuation."""
 
     text: str
     ending: str
     is_plain: bool
+    opening: str = ""
 
     @property
     def markdown(self) -> str:
         """The token as it appears in prose."""
         if self.is_plain:
             return self.text + self.ending
-        return code(self.text) + self.ending
+        return self.opening + code(self.text) + self.ending
 
 
 def code(text: str) -> str:
@@ -181,7 +184,7 @@ def _words(text: str) -> list[_Token]:
     for word in text.split():
         token = _token(word)
         if tokens and _share_code_span(tokens[-1], token):
-            tokens[-1] = _Token(f"{tokens[-1].text} {token.text}", token.ending, is_plain=False)
+            tokens[-1] = tokens[-1]._replace(text=f"{tokens[-1].text} {token.text}", ending=token.ending)
         else:
             tokens.append(token)
     return tokens
@@ -190,7 +193,7 @@ def _words(text: str) -> list[_Token]:
 def _share_code_span(first: _Token, second: _Token) -> bool:
     if first.is_plain or second.is_plain:
         return False
-    return not first.ending
+    return not first.ending and not second.opening
 
 
 @lru_cache(maxsize=4096)
@@ -200,7 +203,14 @@ def _token(word: str) -> _Token:
     # At the start of a line, `1.` would begin a numbered list.
     begins_list = text.isdigit() and ending == "."
     is_word = bool(_WORD.fullmatch(text)) and not _COMMIT.fullmatch(text)
-    return _Token(text, ending, is_plain=is_word and not begins_list)
+    if is_word and not begins_list:
+        return _Token(text, ending, is_plain=True)
+    # The parentheses of `(main.tf line 13)` belong to the sentence.
+    if _OPENS.fullmatch(text):
+        return _Token(text[1:], ending, is_plain=False, opening="(")
+    if _CLOSES.fullmatch(text):
+        return _Token(text[:-1], f"){ending}", is_plain=False)
+    return _Token(text, ending, is_plain=False)
 
 
 def _overwritten(line: str) -> str:

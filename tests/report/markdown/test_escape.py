@@ -75,6 +75,7 @@ def test_a_fence_ends_where_it_should(text: str) -> None:
         ("two\nlines\r\nof it", "two lines of it"),
         ("12. of them", "`12`. of them"),
         ("run `nyl recover -e dev`, or `x y`.", "run `nyl recover -e dev`, or `x y`."),
+        ("failed (main.tf line 13); see f(x)", "failed (`main.tf` line `13`); see `f(x)`"),
         ("", ""),
     ],
 )
