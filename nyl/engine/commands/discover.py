@@ -327,7 +327,8 @@ def _reviews(
     modules: _Modules, proposal: _Proposal, skipped: Mapping[str, str]
 ) -> Iterator[tuple[str, AdoptionProblem]]:
     assumed = AdoptionProblem(
-        f"No lock file or version file identifies the tool; using {proposal.fallback}.", "choose the tool with --kind"
+        f"No lock file or version file identifies the tool; using {proposal.fallback}.",
+        "choose the tool with --kind, or edit `kind` in the written units",
     )
     selected = proposal.selected
     yield from ((unit.directory, assumed) for draft, unit in selected if not (draft.deployment.kind or draft.extends))
