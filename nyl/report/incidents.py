@@ -30,7 +30,15 @@ def follow_up(incident: Incident) -> str:
     """Return the sentence that follows a rollback which the next ordinary run would undo, or ''."""
     if not any(step.has("source") for step in incident.rollback):
         return ""
-    return "`--source` applies to one run, so merge a revert or a fix before the next one."
+    return f"`--source` applies to one run, so before the next one, merge a fix or {safe_revert(incident)}."
+
+
+def safe_revert(incident: Incident) -> str:
+    """Return the words for a revert that runs no older version of a forward-only unit."""
+    if not incident.forward_only:
+        return "a revert"
+    names = enumerated(f"`{unit}`" for unit in incident.forward_only)
+    return f"a revert that keeps the newer files of the forward-only {names}"
 
 
 def precautions(incident: Incident) -> list[str]:
@@ -40,7 +48,7 @@ def precautions(incident: Incident) -> list[str]:
         sentences.append("Make sure that the interrupted run's runner has stopped.")
     if incident.retried:
         names = enumerated(f"`{unit}`" for unit in incident.retried)
-        sentences.append(f"Check what the failed run did, because the rollback allows {names} to run again.")
+        sentences.append(f"Check what the failed run did, because these steps allow {names} to run again.")
     return sentences
 
 

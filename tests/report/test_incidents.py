@@ -2,7 +2,11 @@
 
 from nyl.core.clock import Instant
 from nyl.core.sentences import command
+from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind, UnitReport, UnitState
+from nyl.engine.rules.conditions import condition_warning
+from nyl.engine.rules.decision import failure_stop
+from nyl.project.resources import EnvironmentSource
 from nyl.report.html.page import html_text
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
@@ -39,8 +43,8 @@ def test_the_risk_and_the_plan_precede_the_commands_and_a_revert_follows_them() 
     report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), review=plan))
     for text in ("".join(terminal_chunks(report)), markdown_text(report, MarkdownContext()), html_text(report)):
         assert max(text.index("can delete resources"), text.index(plan.line)) < text.index(reconcile.line)
-        assert text.index(reconcile.line) < text.index("merge a revert")
-    assert "merge a revert" not in "".join(terminal_chunks(status(PROMOTED)))
+        assert text.index(reconcile.line) < text.index("or a revert")
+    assert "a revert" not in "".join(terminal_chunks(status(PROMOTED)))
 
 
 def test_piped_output_does_not_change() -> None:
@@ -70,3 +74,19 @@ def test_a_job_advises_a_revert_if_the_environment_follows_a_branch() -> None:
     text = markdown_text(status(Incident("2" * 40, GOOD, rollback=(reconcile,))), WORKFLOWS)
     assert "merge a revert" in text
     assert f"```sh\n{reconcile.line}\n```" in text
+
+
+def test_a_revert_must_keep_the_files_of_a_forward_only_unit() -> None:
+    reconcile = command("reconcile", "prod", source=GOOD.source_commit)
+    report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), forward_only=("db",)))
+    for context in (WORKFLOWS, MarkdownContext()):
+        assert "a revert that keeps the newer files of the forward-only `db`" in markdown_text(report, context)
+
+
+def test_a_job_offers_the_failed_commit_only_as_an_alternative_to_a_new_one() -> None:
+    (section,) = status(None).environments
+    unit = replace(section.units[0], category="execution", stop=failure_stop("x", "execution", retryable=True))
+    warning = condition_warning("prod", unit, EnvironmentSource(promotion_path="release"))
+    text = markdown_text(Report(ReportKind.STATUS, (replace(section, diagnostics=(warning,)),)), WORKFLOWS)
+    assert "`revision: 222222222222`; prod runs its promoted commit, so if" in text
+    assert "promote that commit instead" in text

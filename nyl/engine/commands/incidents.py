@@ -21,6 +21,7 @@ from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.deployment import failed_executions, has_failed, is_deployed, was_held
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
+from nyl.project.units import is_forward_only
 from nyl.state.model.commit_message import (
     ENVIRONMENT,
     OPERATION,
@@ -75,6 +76,8 @@ def with_incident(
     # A unit that the target lacks is removed instead of run, so it needs no retry.
     conditions = failed_executions(ledger, target.units)
     retried = [name for name, condition in conditions.items() if _needs_retry(prepared.units.get(name), condition)]
+    forward_only = sorted(name for name, unit in prepared.units.items() if is_forward_only(unit.rendered.spec))
+    incident = replace(incident, forward_only=tuple(forward_only))
     incident = with_rollback(incident, target, environment, promoted, retried)
     diagnostics = tuple(with_rollback_commit(diagnostic, incident) for diagnostic in section.diagnostics)
     return replace(section, incident=incident, diagnostics=diagnostics)

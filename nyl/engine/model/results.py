@@ -201,6 +201,8 @@ class Incident(Struct, frozen=True):
     """The command that plans the rollback."""
     retried: tuple[str, ...] = ()
     """The failed units that are not safe to repeat, and that the rollback allows to run again."""
+    forward_only: tuple[str, ...] = ()
+    """The forward-only units. The rollback skips them, but a revert would run their older version."""
 
 
 class PromotionSummary(Struct, frozen=True):

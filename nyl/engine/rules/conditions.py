@@ -200,34 +200,39 @@ def _failed_warning(
 
 
 def _retry(step: str, environment: str, unit: UnitReport, stop: Stop, source: EnvironmentSource | None) -> str:
-    delivery = _delivery_step(environment, source) if source and unit.category in _FIXED_IN_SOURCE else ""
-    step = Sentence(step, "; ", delivery, "; then run ") if delivery else Sentence(step, ", then run ")
-    run = command("reconcile", environment)
+    run = Sentence(command("reconcile", environment))
+    if unit.category not in _FIXED_IN_SOURCE:
+        source = None
     if stop.lifted_by is not None:
-        return Sentence(step, run)
+        return _fix_and_run(step, run, environment, source)
     if stop.is_reverted:
         return after_revert_step(environment, unit.unit)
-    fix = Sentence(step, retry_command(environment, unit.unit), " and ", run)
+    fix = _fix_and_run(step, Sentence(retry_command(environment, unit.unit), " and ", run), environment, source)
     if unit.kind == SCRIPT_KIND:
         return Sentence(fix, "; if the script is safe to repeat, set `idempotent: true` to retry future failures")
     return fix
 
 
-def _delivery_step(environment: str, source: EnvironmentSource) -> str:
-    """Explain how a correction reaches an environment that would otherwise run the same commit again."""
-    if path := source.promotion_path:
-        condition = f"{environment} runs its promoted commit, so if the correction is a new commit, first "
-        commands = Sentence(
-            "promote it with ",
-            command("promote", path=path),
+def _fix_and_run(step: str, commands: str, environment: str, source: EnvironmentSource | None) -> str:
+    """Also explain how a correction reaches an environment that would otherwise run the same commit again."""
+    if source and source.promotion_path:
+        condition = f"; {environment} runs its promoted commit, so if the correction is a new commit, "
+        promotion = Sentence(
+            condition,
+            "first promote it with ",
+            command("promote", path=source.promotion_path),
             ", or roll back with ",
-            command("promote", path=path, revision="<commit>", reason=REASON),
+            command("promote", path=source.promotion_path, revision="<commit>", reason=REASON),
+            ";",
         )
-        # In a workflow, the step that follows is already a promotion, of the same commit.
-        return Sentence(condition, Phrase(commands, in_workflow="promote it or roll back"))
-    if source.commit:
-        return f"{environment} is pinned, so first set `spec.source.commit` to the corrected commit or an earlier one"
-    return ""
+        # A workflow deploys by promoting the failed commit again, which would undo a newer promotion.
+        before = Phrase(promotion, in_workflow=",")
+        after = Phrase("", in_workflow=f"{condition}promote that commit instead")
+        return Sentence(step, before, " then run ", commands, after)
+    if source and source.commit:
+        pin = f"{environment} is pinned, so first set `spec.source.commit` to the corrected commit or an earlier one"
+        return Sentence(step, f"; {pin}; then run ", commands)
+    return Sentence(step, ", then run ", commands)
 
 
 def _detail(unit: UnitReport, stop: Stop) -> str:

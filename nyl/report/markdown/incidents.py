@@ -1,7 +1,7 @@
 """The block that shows a failed deployment next to the last complete one, and how to roll back."""
 
 from nyl.engine.model.results import EnvironmentReport, Incident
-from nyl.report.incidents import follow_up, missing_deployment, precautions, review_advice, rollback_script
+from nyl.report.incidents import follow_up, missing_deployment, precautions, review_advice, rollback_script, safe_revert
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
 from nyl.report.markdown.escape import code, fence, prose
 from nyl.report.markdown.problems import linked_prose
@@ -37,6 +37,7 @@ def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownC
     advice = prose(review_advice(incident))
     script = fence(rollback_script(incident.rollback), "sh")
     if context.in_workflow and incident.rollback[-1].has("source"):
-        opening = "To roll back, merge a revert. To restore the last complete deployment sooner, run in a terminal:"
+        revert = prose(f"To roll back, merge {safe_revert(incident)}.")
+        opening = f"{revert} To restore the last complete deployment sooner, run in a terminal:"
         return [advice, opening, script]
     return [advice, "To roll back, run:", script, prose(follow_up(incident))]
