@@ -282,6 +282,11 @@ def reapply_options(unit: str, *, unsafe: bool, policy: ApprovalPolicy | None = 
     return f"--unit {unit} --reapply --reason <text>{approval}"
 
 
+def merge_base(repository: Repository, commit: str, other: str) -> str | None:
+    """Return the best common ancestor of two commits in the local history, if any."""
+    return repository.git("merge-base", commit, other).stdout.decode().strip() or None
+
+
 def manifest_diffs(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[str]:
     """Yield the texts of `classified_diffs`."""
     return (diff.text for diff in classified_diffs(old, new))

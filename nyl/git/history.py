@@ -75,10 +75,10 @@ def authors_by_trailer(repository: Repository, tips: Collection[str], trailer: s
     return {value: author for value, author in _formatted(repository, tips, fields, *options) if value}
 
 
-def commit_graph(repository: Repository, tip: str, base: str | None = None) -> dict[str, tuple[str, ...]]:
-    """Return the parents of each local commit that is reachable from `tip` but not from `base`, children first."""
-    revisions = f"{base}..{tip}" if base else tip
-    lines = repository.checked("rev-list", "--topo-order", "--parents", revisions, "--").decode().splitlines()
+def commit_graph(repository: Repository, tip: str, *bases: str) -> dict[str, tuple[str, ...]]:
+    """Return the parents of each local commit that is reachable from `tip` but not from `bases`, children first."""
+    revisions = (tip, *(f"^{base}" for base in bases))
+    lines = repository.checked("rev-list", "--topo-order", "--parents", *revisions, "--").decode().splitlines()
     return {commit: tuple(parents) for commit, *parents in map(str.split, lines)}
 
 
@@ -269,23 +269,28 @@ def last_shared_commits(repository: Repository, commit: str, branch: str) -> lis
 
 def fetch_merge_base(remote: RefStore, commit: str, other: str) -> str | None:
     """Return the best common ancestor of two commits, and fetch its files. Raises NYL-REMOTE-UNAVAILABLE."""
+    return next(fetch_merge_bases(remote, commit, other), None)
+
+
+def fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[str]:
+    """Like `fetch_merge_base`, but yield them all. There are several if both sides have merged the same branches."""
     repository = remote.repository
     if not repository.is_shallow:
-        return _merge_base(repository, commit, other)
-    base = _search_merge_base(remote, *(repository.resolve(each) or each for each in (commit, other)))
-    return base if base is not None and fetch_commit(repository, remote, base) else None
+        yield from repository.git("merge-base", "--all", commit, other).stdout.decode().split()
+        return
+    bases = _search_merge_bases(remote, *(repository.resolve(each) or each for each in (commit, other)))
+    yield from (base for base in bases if fetch_commit(repository, remote, base))
 
 
-def _search_merge_base(remote: RefStore, commit: str, other: str) -> str | None:
+def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
     if search_history(remote, commit, [other]):
-        return commit
+        return [commit]
     if search_history(remote, other, [commit]):
-        return other
+        return [other]
     graph = CommitGraph(remote.repository)
     candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
     # One candidate can lead to another through commits that neither search needed.
-    best = (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
-    return next(best, None)
+    return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
 
 
 def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
@@ -435,8 +440,3 @@ def _peeled(repository: Repository, tips: Collection[str]) -> list[str]:
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
     tags = _rev_list(repository, others, (), *options) if others else []
     return [*commits, *others.difference(tags)]
-
-
-def _merge_base(repository: Repository, commit: str, other: str) -> str | None:
-    """Return the best common ancestor of two commits in the local history, if any."""
-    return repository.git("merge-base", commit, other).stdout.decode().strip() or None

@@ -6,7 +6,7 @@ the unit.
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, cached_property, partial
 from typing import Any
@@ -131,27 +131,35 @@ class DeclarationHistory:
         return tuple(each for each in self._commit(commit).declarations(unit, frozenset(names)) if each.selected)
 
     def changes_ownership(
-        self, unit: UnitIdentity, names: frozenset[str], source: str, tip: str, base: str | None
+        self, unit: UnitIdentity, names: frozenset[str], source: str, tip: str, bases: Sequence[str]
     ) -> bool:
-        """Return whether a commit from `base` to `tip` differs from `source` in declaring or enabling a unit.
+        """Return whether `source`, or a commit from the merge bases to `tip`, adds, removes or disables a unit.
 
-        A shallow clone is deepened as needed, and unavailable history counts as a difference. Raises
+        A shallow clone is deepened as needed, and unavailable history counts as a change. Raises
         NYL-REMOTE-UNAVAILABLE.
         """
         now = _ownership(self.under_any_name(unit, names, source))
-        if base is not None and _ownership(self.under_any_name(unit, names, base)) != now:
+        # Without a base, only the uncommitted changes are missing from the history below.
+        if all(_ownership(self.under_any_name(unit, names, commit)) != now for commit in bases or [tip]):
             return True
         refs = self._remote.refs
         for _ in deepening(refs, tip):
-            history = _History(self._workspace, tip, base)
-            declared = partial(self._declared, unit, names, history, {})
-            different = (commit for commit in history.graph if _ownership(declared(commit)) != now)
-            # A shallow clone can reach an ancestor of `base` through a merged branch, and not know it as one.
-            if any(base is None or not search_history(refs, commit, [base]) for commit in different):
-                return True
+            history = _History(self._workspace, tip, *bases)
+            for commit in self._ownership_changes(unit, names, history):
+                # A shallow clone can reach an ancestor of a base through a merged branch, and not know it as one.
+                if not search_history(refs, commit, bases):
+                    return True
             if history.is_complete(tuple(history.graph)):
                 return False
         return True
+
+    def _ownership_changes(self, unit: UnitIdentity, names: frozenset[str], history: "_History") -> Iterator[str]:
+        """Yield the commits that differ from all their parents. A branch that only predates a change is no change."""
+        declared = partial(self._declared, unit, names, history, {})
+        for commit, parents in history.graph.items():
+            ownership = _ownership(declared(commit))
+            if parents and all(_ownership(declared(parent)) != ownership for parent in parents):
+                yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
         """Return whether the history of `other` contains the Retain policy that the unit has at `retaining`."""
@@ -270,10 +278,11 @@ def _former_names(spec: Mapping[str, Any]) -> Iterator[str]:
 class _History:
     """A commit's local history. Changes are read in growing batches, because most searches end early."""
 
-    def __init__(self, workspace: Workspace, tip: str, base: str | None = None) -> None:
+    def __init__(self, workspace: Workspace, tip: str, *bases: str) -> None:
         self._workspace = workspace
-        self.graph = commit_graph(workspace.repository, tip, base)
-        self.children = {parent: commit for commit, parents in self.graph.items() for parent in parents}
+        self.graph = commit_graph(workspace.repository, tip, *bases)
+        edges = ((parent, commit) for commit, parents in self.graph.items() for parent in parents)
+        self.children = {parent: commit for parent, commit in edges if parent in self.graph}
         self._order = list(self.graph)
         self._words: dict[str, frozenset[str]] = {}
         self._groups = [version.partition("/")[0].encode() for version in (RESOURCES, *workspace.kinds.groups())]

@@ -18,9 +18,16 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import UnitVersions
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.source_checks import Deployed
-from nyl.engine.rules.ancestry import Relation, UnitVersion, keeps_unit, missing_changes, removes_spared_unit
+from nyl.engine.rules.ancestry import (
+    Relation,
+    UnitVersion,
+    has_own_change,
+    keeps_unit,
+    missing_changes,
+    removes_spared_unit,
+)
 from nyl.engine.rules.ledger import Ledger
-from nyl.git.history import fetch_merge_base, is_known_ancestor, precedes, search_history
+from nyl.git.history import fetch_merge_bases, is_known_ancestor, precedes, search_history
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
 from nyl.state.model.snapshot import environment_names, former_names
 from nyl.state.store import StateStore
@@ -28,8 +35,8 @@ from nyl.state.store import StateStore
 
 class _Fork(Struct, frozen=True):
     relation: Relation
-    base: str | None = None
-    """The merge base of diverged commits, if they have one."""
+    bases: tuple[str, ...] = ()
+    """The merge bases of diverged commits."""
 
 
 class Forks:
@@ -51,7 +58,7 @@ class Forks:
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
             return None
-        is_changed = partial(self._has_own_version, unit, recorded, fork.base)
+        is_changed = partial(self._has_own_version, unit, recorded, fork.bases)
         # The rule for forward-only units counts every ancestor as older, even if the unit is unchanged.
         return keeps_unit(fork.relation, is_changed, is_forward_only=True)
 
@@ -62,20 +69,20 @@ class Forks:
     def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
         """Return whether a unit that a recorded commit declares is only missing from the source, and not removed."""
         fork = self._fork(recorded)
-        is_changed = partial(self._has_removed, document, fork.base)
+        is_changed = partial(self._has_removed, document, fork.bases)
         return keeps_unit(fork.relation, is_changed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, spared_since: str) -> bool:
         """Return whether the source has removed a unit that an earlier source commit merely lacked."""
         fork = self._fork(spared_since)
-        return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.base))
+        return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
         """Return whether the source added a released or moved unit again after it left."""
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
-        return self._changes_ownership(former.unit, former.names, fork.base)
+        return self._changes_ownership(former.unit, former.names, fork.bases)
 
     def rolls_back_removal(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source is an ancestor of a recorded commit that no longer declares a unit."""
@@ -109,19 +116,20 @@ class Forks:
             if search_history(refs, deployed.commit, [tip]):
                 return _Fork(Relation.CONTAINS)
             self._fetch_files(deployed.commit)
-            return _Fork(Relation.DIVERGED, fetch_merge_base(refs, deployed.commit, tip))
+            return _Fork(Relation.DIVERGED, tuple(fetch_merge_bases(refs, deployed.commit, tip)))
         return _Fork(Relation.UNKNOWN)
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)
 
-    def _has_own_version(self, unit: str, recorded: str, base: str | None) -> bool:
+    def _has_own_version(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
-        if base is None:
+        if not bases:
             return True
-        if self._version_at(unit, base) != self._versions.version(unit, self._commit):
+        base_versions = [self._version_at(unit, base) for base in bases]
+        if has_own_change(self._versions.version(unit, self._commit), base_versions):
             return True
-        return self._has_recorded_changes(unit, recorded, base)
+        return all(self._has_recorded_changes(unit, recorded, base) for base in bases)
 
     def _has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
         """Return whether the source repeats the recorded side's changes to a unit, as a squash merge does."""
@@ -159,10 +167,10 @@ class Forks:
             return unit
         return name_among(document, self._versions.units_at(commit)) or unit
 
-    def _has_removed(self, document: DesiredUnit, base: str | None) -> bool:
+    def _has_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
-        return self._changes_ownership(document.unit, (document.unit.name, *former_names(document)), base)
+        return self._changes_ownership(document.unit, (document.unit.name, *former_names(document)), bases)
 
-    def _changes_ownership(self, unit: UnitIdentity, names: tuple[str, ...], base: str | None) -> bool:
+    def _changes_ownership(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
         history = DeclarationHistory(self._workspace, self._environment)
-        return history.changes_ownership(unit, frozenset(names), self._commit, self._tip or self._commit, base)
+        return history.changes_ownership(unit, frozenset(names), self._commit, self._tip or self._commit, bases)

@@ -183,6 +183,14 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
     return undone + [f"renames {new} back to {old}" for old, new in work.renames.items() if old in tip.kinds]
 
 
+def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
+    """Return whether a version's spec or one of its files differs from that of every merge base."""
+    if all(version.spec != base.spec for base in bases):
+        return True
+    keys = {key for each in (version, *bases) for key in each.files}
+    return any(all(version.files.get(key) != base.files.get(key) for base in bases) for key in keys)
+
+
 def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
     """Return the files and fields that changed between two versions, and that `other` has as they were before.
 

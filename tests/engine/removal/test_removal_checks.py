@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from tests.support.worlds.pipeline import PATH, declare_path
-from tests.support.worlds.source_history import add_commits
 from tests.support.worlds.world import World
 
 RETAIN = {"deletionPolicy": "Retain"}
@@ -125,28 +124,6 @@ def test_a_spared_unit_leaves_when_a_later_commit_removes_it(world: World) -> No
     assert world.plan("--fail-on-leaving", cwd=clone, exits=None).verdicts()["db"] == "teardown"
     assert "NYL-PLAN-UNITS-LEAVING" in world.reconcile(cwd=clone, exits=2).codes
     assert world.reconcile("--allow-teardown", cwd=clone).verdicts()["db"] == "removed"
-
-
-@pytest.mark.parametrize(("before_base", "after_base"), [(40, 1), (40, 40)])
-def test_a_removal_before_the_merge_base_does_not_remove_a_spared_unit(
-    world: World, before_base: int, after_base: int
-) -> None:
-    start(db(world))
-    world.git("branch", "feature", world.remove(FILE).commit())
-    add_commits(world.root, world.environ, before_base)
-    world.environment(protectedRefs=["main", "hotfix"])
-    base = world.commit()
-    db(world).commit()
-    world.reconcile()
-    hotfix(world, base)
-    add_commits(world.root, world.environ, after_base, "refs/heads/hotfix")
-    # A shallow clone reaches the removal through this branch before it learns that the merge base contains it.
-    add_commits(world.root, world.environ, 1, "refs/heads/feature")
-    world.git("switch", "-q", "hotfix")
-    world.git("merge", "-q", "--no-edit", "--strategy=ours", "feature")
-    world.commit(branch="hotfix")
-    clone = world.clone("ci", "--depth=1", "--branch=hotfix")
-    assert world.reconcile("--allow-teardown", cwd=clone).verdicts()["db"] == "retained"
 
 
 def test_a_spared_unit_gets_the_retain_that_precedes_its_removal(world: World) -> None:

@@ -14,6 +14,7 @@ from nyl.engine.rules.ancestry import (
     TipUnits,
     UnitVersion,
     find_rollback,
+    has_own_change,
     keeps_unit,
     missing_changes,
     removes_spared_unit,
@@ -168,3 +169,11 @@ def test_a_rollback_or_an_unknown_history_removes_no_spared_unit(is_changed: boo
 def test_a_revert_restores_any_version_since_the_deployed_one(earlier, later, expected) -> None:
     versions = [UnitVersion({"size": size}) for size in earlier]
     assert reverted_changes(versions, UnitVersion({"size": 3}), UnitVersion({"size": later})) == expected
+
+
+@pytest.mark.parametrize(("names", "size", "expected"), [("ab", 1, False), ("abc", 1, True), ("ab", 2, True)])
+def test_a_change_that_one_merge_base_has_is_inherited(names, size, expected) -> None:
+    def with_files(names, size=1):
+        return UnitVersion({"size": size}, {("", name): ("digest", False) for name in names})
+
+    assert has_own_change(with_files(names, size), [with_files("a"), with_files("b")]) is expected
