@@ -34,11 +34,11 @@ def follow_up(incident: Incident) -> str:
 
 
 def safe_revert(incident: Incident) -> str:
-    """Return the words for a revert that runs no older version of a forward-only unit."""
+    """Return the words for a revert that keeps the applied migrations, and can drop one that failed."""
     if not incident.forward_only:
         return "a revert"
     names = enumerated(f"`{unit}`" for unit in incident.forward_only)
-    return f"a revert that keeps the newer files of the forward-only {names}"
+    return f"a revert that keeps the files already applied by the forward-only {names}"
 
 
 def precautions(incident: Incident) -> list[str]:

@@ -76,11 +76,11 @@ def test_a_job_advises_a_revert_if_the_environment_follows_a_branch() -> None:
     assert f"```sh\n{reconcile.line}\n```" in text
 
 
-def test_a_revert_must_keep_the_files_of_a_forward_only_unit() -> None:
+def test_a_revert_must_keep_the_applied_migrations() -> None:
     reconcile = command("reconcile", "prod", source=GOOD.source_commit)
     report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), forward_only=("db",)))
     for context in (WORKFLOWS, MarkdownContext()):
-        assert "a revert that keeps the newer files of the forward-only `db`" in markdown_text(report, context)
+        assert "keeps the files already applied by the forward-only `db`" in markdown_text(report, context)
 
 
 def test_a_job_offers_the_failed_commit_only_as_an_alternative_to_a_new_one() -> None:
