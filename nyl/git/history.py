@@ -269,17 +269,34 @@ def last_shared_commits(repository: Repository, commit: str, branch: str) -> lis
 
 def fetch_merge_base(remote: RefStore, commit: str, other: str) -> str | None:
     """Return the best common ancestor of two commits, and fetch its files. Raises NYL-REMOTE-UNAVAILABLE."""
-    return next(fetch_merge_bases(remote, commit, other), None)
+    return next(_fetch_merge_bases(remote, commit, other), None)
 
 
-def fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[str]:
-    """Like `fetch_merge_base`, but yield them all. There are several if both sides have merged the same branches."""
+def _fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[str]:
+    """Yield every best common ancestor. There are several if both sides have merged the same branches."""
     repository = remote.repository
     if not repository.is_shallow:
         yield from repository.git("merge-base", "--all", commit, other).stdout.decode().split()
         return
     bases = _search_merge_bases(remote, *(repository.resolve(each) or each for each in (commit, other)))
     yield from (base for base in bases if fetch_commit(repository, remote, base))
+
+
+def combined_merge_bases(remote: RefStore, commit: str, other: str) -> tuple[str, ...]:
+    """Return the merge bases as one unreferenced merge, like `git merge`. If that fails, return them separately."""
+    bases = tuple(_fetch_merge_bases(remote, commit, other))
+    if len(bases) < 2:
+        return bases
+    combined = bases[0]
+    for base in bases[1:]:
+        ancestor = fetch_merge_base(remote, combined, base)
+        if ancestor is None:
+            return bases
+        merged = merge_commits(remote.repository, ancestor, combined, base)
+        if merged is None:
+            return bases
+        combined = merged
+    return (combined,)
 
 
 def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:

@@ -27,7 +27,7 @@ from nyl.engine.rules.ancestry import (
     removes_spared_unit,
 )
 from nyl.engine.rules.ledger import Ledger
-from nyl.git.history import fetch_merge_bases, is_known_ancestor, precedes, search_history
+from nyl.git.history import combined_merge_bases, is_known_ancestor, precedes, search_history
 from nyl.state.model.documents import DesiredUnit, FormerUnit, UnitIdentity
 from nyl.state.model.snapshot import environment_names, former_names
 from nyl.state.store import StateStore
@@ -36,7 +36,7 @@ from nyl.state.store import StateStore
 class _Fork(Struct, frozen=True):
     relation: Relation
     bases: tuple[str, ...] = ()
-    """The merge bases of diverged commits."""
+    """The merge base of diverged commits, or several that could not be merged into one."""
 
 
 class Forks:
@@ -116,7 +116,7 @@ class Forks:
             if search_history(refs, deployed.commit, [tip]):
                 return _Fork(Relation.CONTAINS)
             self._fetch_files(deployed.commit)
-            return _Fork(Relation.DIVERGED, tuple(fetch_merge_bases(refs, deployed.commit, tip)))
+            return _Fork(Relation.DIVERGED, combined_merge_bases(refs, deployed.commit, tip))
         return _Fork(Relation.UNKNOWN)
 
     def _fetch_files(self, commit: str) -> None:

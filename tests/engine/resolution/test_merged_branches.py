@@ -71,6 +71,18 @@ def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project
     assert deploy(project, "hotfix", *options) == {"db": "retained", "migrate": "current", "web": "current"}
 
 
+def test_a_hotfix_can_undo_a_fix_that_both_sides_have_merged(project: World) -> None:
+    release = project.unit("migrate", forwardOnly=True).commit()
+    project.git("branch", "hotfix")
+    branch(project, "first", release).unit("migrate", script=": 2", forwardOnly=True).commit(push=False)
+    branch(project, "second", release).commit(push=False)
+    merge(project, "main", "second", "first")
+    project.reconcile()
+    merge(project, "hotfix", "first", "second")
+    project.unit("migrate", forwardOnly=True).commit(branch="hotfix")
+    assert deploy(project, "hotfix", "--depth=1")["migrate"] == "executed"
+
+
 def test_a_shallow_clone_ignores_a_removal_that_only_seems_to_follow_the_merge_base(project: World) -> None:
     add_db(project)
     fork = remove(project, "db")
