@@ -27,7 +27,7 @@ def branch(world: World, name: str, start: str) -> World:
 def merge(world: World, into: str, *branches: str) -> None:
     world.git("switch", "-q", into)
     for name in branches:
-        world.git("merge", "-q", "--no-ff", "--no-edit", name)
+        world.git("merge", "-q", "--no-ff", "--no-edit", "-Xours", name)
     world.commit(branch=into)
 
 
@@ -58,12 +58,13 @@ def test_a_branch_that_predates_a_script_does_not_add_it_again(project: World) -
 
 
 @pytest.mark.parametrize("options", [(), ("--depth=1",)])
-def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project: World, options) -> None:
+@pytest.mark.parametrize("file", ["first", "unrelated"], ids=["conflicting", "clean"])
+def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project: World, options, file) -> None:
     release = add_db(project.unit("migrate", forwardOnly=True))
     project.git("branch", "hotfix")
     branch(project, "first", release).unit("migrate", script=": 2", forwardOnly=True).remove("units/db.yaml")
     project.commit(push=False)
-    branch(project, "second", release).commit(push=False)
+    branch(project, "second", release).write(file, "other").commit(push=False)
     merge(project, "hotfix", "first", "second")
     merge(project, "main", "second", "first")
     add_db(project.unit("migrate", script=": 3", forwardOnly=True))
@@ -72,6 +73,8 @@ def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project
 
 
 def test_a_hotfix_can_undo_a_fix_that_both_sides_have_merged(project: World) -> None:
+    if not project.git("merge-tree", "--write-tree", "HEAD", "HEAD", check=False):
+        pytest.skip("Git is older than 2.38")
     release = project.unit("migrate", forwardOnly=True).commit()
     project.git("branch", "hotfix")
     branch(project, "first", release).unit("migrate", script=": 2", forwardOnly=True).commit(push=False)
