@@ -11,6 +11,13 @@ def project(world: World) -> World:
     return world.environment(protectedRefs=["main", "hotfix"]).unit("web").initialise()
 
 
+@pytest.fixture
+def merge_tree(project: World) -> None:
+    """nyl supports Git 2.31, which cannot combine merge bases."""
+    if not project.git("merge-tree", "--write-tree", "HEAD", "HEAD", check=False):
+        pytest.skip("Git is older than 2.38")
+
+
 def add_db(world: World) -> str:
     return world.unit("db", teardown=["true"]).commit()
 
@@ -72,9 +79,22 @@ def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project
     assert deploy(project, "hotfix", *options) == {"db": "retained", "migrate": "current", "web": "current"}
 
 
+@pytest.mark.usefixtures("merge_tree")
+def test_a_file_that_two_shared_fixes_have_edited_is_not_a_change_of_the_hotfix(project: World) -> None:
+    project.unit("migrate", files=["scripts/migrate.sh", "schema"], forwardOnly=True)
+    release = project.write("schema", "a\n\n\nb\n").commit()
+    project.git("branch", "hotfix")
+    branch(project, "first", release).write("schema", "A\n\n\nb\n").commit(push=False)
+    branch(project, "second", release).write("schema", "a\n\n\nB\n").commit(push=False)
+    merge(project, "hotfix", "first", "second")
+    merge(project, "main", "second", "first")
+    project.write("schema", "A\n\n\nB\nC\n").commit()
+    project.reconcile()
+    assert deploy(project, "hotfix", "--depth=1")["migrate"] == "current"
+
+
+@pytest.mark.usefixtures("merge_tree")
 def test_a_hotfix_can_undo_a_fix_that_both_sides_have_merged(project: World) -> None:
-    if not project.git("merge-tree", "--write-tree", "HEAD", "HEAD", check=False):
-        pytest.skip("Git is older than 2.38")
     release = project.unit("migrate", forwardOnly=True).commit()
     project.git("branch", "hotfix")
     branch(project, "first", release).unit("migrate", script=": 2", forwardOnly=True).commit(push=False)

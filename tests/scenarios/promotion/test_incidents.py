@@ -189,3 +189,31 @@ def test_only_a_failed_environment_fetches_history(following: World) -> None:
         incident(following, cwd=clone, environ=git.environ(following.environ["PATH"]))
         trips.append(len(git.round_trips()))
     assert trips[1] == trips[0] + 1
+
+
+def test_a_held_failure_has_no_rollback_until_it_is_resumed(following: World) -> None:
+    deploy(following, "v1")
+    deploy(following, "v2", fails=True)
+    following.nyl("hold", "-e", "prod", "--unit", "migrate", "--reason", "investigation")
+    assert incident(following) is None
+    following.nyl("resume", "-e", "prod", "--unit", "migrate")
+    assert incident(following)["rollback"]
+
+
+def test_the_advised_revert_keeps_the_applied_migration_and_drops_the_failed_one(world: World) -> None:
+    applied = shlex.quote(str(world.tmp / "applied"))
+    script = f"""
+        touch {applied}
+        for file in $(cat {applied}); do test -e $file || exit 1; done
+        for file in sql/*; do grep -qx $file {applied} && continue; sh $file || exit 1; echo $file >> {applied}; done
+    """
+    world.environment().unit("migrate", script=script, files=["scripts/*", "sql/*"], forwardOnly=True, idempotent=True)
+    world.write("sql/1", "true").initialise().reconcile()
+    world.write("sql/2", "true").write("sql/3", "false").commit()
+    world.reconcile(exits=3)
+    advice = " ".join(world.nyl("status", "-e", "dev", exits=3).stderr.split())
+    assert "a revert that keeps the files already applied by the forward-only `migrate`" in advice
+    world.git("revert", "--no-commit", "HEAD")
+    world.git("checkout", "HEAD", "--", "sql/2")
+    world.commit()
+    assert world.reconcile().verdicts() == {"migrate": "executed"}
