@@ -1,4 +1,4 @@
-"""The code that decides a teardown, a preview's removal, an approval or a promotion."""
+"""The code whose conditions decide whether a deployment may go ahead, and with which version."""
 
 GUARDS: dict[str, str] = {
     # Teardowns
@@ -35,5 +35,25 @@ GUARDS: dict[str, str] = {
     "promotion/requirements": "describe_rejection retest_fix",
     "promotion/stages": "",
     "promotion/promote": "_rerun_warnings _skipped",
+    # Ancestry
+    "git/graph": "",
+    "git/history": "",
+    "git/remote/commit_requests": "",
+    "rules/ancestry": "tip_warning with_invalid_tip_fix",
+    "rules/reverted_lines": "",
+    "resolution/source_checks": "_override_warning _next_step",
+    "resolution/forks": "",
+    # Stalled transfers
+    "git/remote/stalls": "",
+    # Rollbacks
+    "rules/rollbacks": "",
+    "commands/incidents": "",
+    # Rotated secrets
+    "project/sops_files": "",
+    "prepare/secrets_files": "",
+    "execution/rotations": "",
 }
-"""Modules of `nyl/engine`, each with its functions that only choose a message and are therefore left out."""
+"""Modules, each with its functions that only choose a message and are therefore left out.
+
+A module's name is its path in `nyl/engine`, or else in `nyl`.
+"""

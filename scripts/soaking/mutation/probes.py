@@ -17,7 +17,14 @@ from scripts.soaking.mutation.conditions import Mutant, operands_of
 from scripts.soaking.mutation.guards import GUARDS
 
 ROOT = Path(__file__).resolve().parents[3]
-SOURCES = {module: ROOT / "nyl/engine" / f"{module}.py" for module in GUARDS}
+
+
+def _source(module: str) -> Path:
+    in_engine = ROOT / "nyl/engine" / f"{module}.py"
+    return in_engine if in_engine.exists() else ROOT / "nyl" / f"{module}.py"
+
+
+SOURCES = {module: _source(module) for module in GUARDS}
 
 _FLAGS_PER_MODULE = 2048
 _HEADER = 4
@@ -56,7 +63,7 @@ class Probes:
         return opposite if self._active[0] == offset + opposite else value
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        module = name.removeprefix("nyl.engine.").replace(".", "/")
+        module = name.removeprefix("nyl.").removeprefix("engine.").replace(".", "/")
         spec = PathFinder.find_spec(name, path) if module in SOURCES else None
         if spec is None or Path(spec.origin).resolve() != SOURCES[module]:
             return None
