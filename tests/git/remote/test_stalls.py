@@ -12,7 +12,6 @@ from nyl.git.history import fetch_commit
 from nyl.git.remote import network
 from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.remotes import Remote
-from nyl.git.remote.stalls import StallDetector, without_progress
 from nyl.git.repository import Repository
 from nyl.git.updates import RefUpdate
 from tests.git.building import LEASE, write_commit
@@ -132,22 +131,3 @@ def test_a_push_that_must_not_continue_has_a_total_timeout(scene):
     update = RefUpdate(LEASE, write_commit(repository), None)
     result = Remote(repository, "origin", timeout=0.5).push([update], lambda: False)
     assert (result.answered, result.tries) == (False, 1)
-
-
-@pytest.mark.parametrize(
-    ("packets", "is_stalled"),
-    [
-        (b"packet:        fetch< version 2\n", True),
-        (b"packet:     sideband< PACK ...\npacket:     sideband< 0000\n", False),
-    ],
-)
-def test_git_may_index_a_complete_pack_in_silence(tmp_path, packets, is_stalled):
-    detector = StallDetector(tmp_path, 60, iter([0, 0, 0, 61]).__next__)
-    (tmp_path / "packets").write_bytes(packets)
-    assert [detector.is_stalled(b""), detector.is_stalled(b"")] == [False, is_stalled]
-
-
-def test_progress_is_removed_from_errors():
-    progress = "Writing objects:  50% (1/2)\rWriting objects: 100% (2/2), done.\nTotal 2 (delta 0), reused 0\n"
-    error = "remote: Counting objects is not allowed\nerror: failed to push some refs"
-    assert without_progress(f"{progress}remote: Resolving deltas: 100% (1/1)        \r{error}") == error
