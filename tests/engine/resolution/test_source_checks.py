@@ -1,0 +1,265 @@
+"""A late job or an outdated clone must not roll back the deployed commit."""
+
+import re
+
+import pytest
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.prepare.sources import Source
+from nyl.engine.resolution.source_checks import _declares_recorded, imported_record
+from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
+from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit
+from tests.engine.projects import refusal
+from tests.engine.promotion.records import promoted
+from tests.engine.resolution.jobs import OVERRIDE, Job, dead_run, deployed_state, prepared, worktree_source
+from tests.engine.rules.tables import table, with_identity
+
+OLDER = "is older than"
+DIVERGED = "does not contain"
+OUTDATED_FIELD = "comes from an outdated `spec.source`"
+UNKNOWN = Code.SOURCE_MISSING.value
+CI = {"CI": "true"}
+FULL = ()
+SHALLOW = ("--depth=1",)
+RECOVERY = "Nyl-Operation: recover"
+
+
+def objection(checkout) -> str:
+    """Return why the job stops, the code of its first warning, or ""."""
+    try:
+        warnings = checkout.check_source()
+    except NylError as error:
+        if error.diagnostic.code is not Code.SOURCE_SUPERSEDED:
+            raise
+        return re.search(f"{OLDER}|{DIVERGED}|{OUTDATED_FIELD}", error.diagnostic.message)[0]
+    return next((code for code in codes(warnings) if code != Code.SOURCE_OVERRIDE_ENDED.value), "")
+
+
+def reset_to(commit, deployed, **fields):
+    """Return the job of a force push that has moved `main` to a commit."""
+    return Job(commit, deployed, {"main": commit}, **fields)
+
+
+@table(
+    "job, expected",
+    {
+        "the first deployment": (Job("v1"), ""),
+        "the deployed commit": (Job("v2", "v2"), ""),
+        "a newer commit": (Job("v3", "v1"), ""),
+        "a late job": (Job("v1", "v2"), OLDER),
+        "a late job in a shallow clone": (Job("v1", "v3", {"old": "v1"}, clone=(*SHALLOW, "--branch=old")), OLDER),
+        "a merged branch that lacks deployed commits": (Job("hotfix", "v2", {"main": "merged"}), DIVERGED),
+        "a merged branch after another branch": (Job("v2", "hotfix"), ""),
+        "a branch after an unrelated commit": (Job("v2", "unrelated"), ""),
+        "a rewritten branch": (reset_to("hotfix", "v2"), ""),
+        "a branch that was reset": (reset_to("v1", "v2"), OLDER),
+        "the end of an override": (reset_to("v1", "v2", branch="main", transition=OVERRIDE), ""),
+        "the end of an override, detached at the tip": (reset_to("v1", "v2", transition=OVERRIDE), ""),
+        "the end of a recovered run": (reset_to("v1", "v2", branch="main", transition=RECOVERY), ""),
+        "an unknown transition": (reset_to("v1", "v2", branch="main", transition=None), OLDER),
+        "a late job after an override": (Job("v2", "feature", transition=OVERRIDE), OLDER),
+        "a lost commit": (Job("v2", "lost"), UNKNOWN),
+        "a lost commit in a shallow clone": (Job("v3", "lost", clone=SHALLOW), UNKNOWN),
+        "older than the base of a snapshot": (Job("v1", "v2-snapshot"), OLDER),
+        "the base of a snapshot": (Job("v2", "v2-snapshot"), ""),
+        "older than a snapshot that is not fetched": (reset_to("v1", "v2-snapshot", clone=SHALLOW), OLDER),
+        "the base of a snapshot that is not fetched": (reset_to("v2", "v2-snapshot", clone=SHALLOW), ""),
+        "offline, without the deployed commit": (Job("v3", "feature", clone=FULL, is_local=True), DIVERGED),
+        "offline and shallow": (Job("v3", "feature", clone=SHALLOW, is_local=True), UNKNOWN),
+        "offline, after another branch": (reset_to("hotfix", "v2", is_local=True), ""),
+    },
+)
+def test_a_protected_checkout_does_not_go_back(releases, tmp_path, job, expected):
+    assert objection(job.start(releases, tmp_path)) == expected
+
+
+@table(
+    "job, expected",
+    {
+        "a person's choice": (Job("v1", "v2"), ""),
+        "a rerun in CI": (Job("v1", "v2", variables=CI), OLDER),
+        "another branch in CI": (Job("hotfix", "v2", variables=CI), ""),
+        "an older branch": (Job("v1", "v2", branch="old"), ""),
+        "an older branch in CI": (
+            Job("v1", "v2", {"old": "v1"}, variables=CI | {"BRANCH_NAME": "old"}, clone=FULL),
+            "",
+        ),
+        "behind its branch": (Job("v1", "v2", branch="main", clone=FULL), OLDER),
+        "an outdated commit of its branch": (
+            Job("hotfix", "v2", {"topic": "v3", "fix": "hotfix"}, branch="topic", clone=FULL),
+            DIVERGED,
+        ),
+        "an amended commit": (Job("hotfix", "v2", {"fix": "hotfix"}, branch="main", clone=FULL), ""),
+        "behind a commit that is not deployed": (Job("v2", "hotfix", {"fix": "hotfix"}, "main", FULL), ""),
+        "a lost commit": (Job("v1", "lost", branch="main", clone=FULL), UNKNOWN),
+        "offline, without the deployed commit": (Job("v3", "feature", clone=FULL, is_local=True), UNKNOWN),
+        "offline, behind its branch": (Job("v1", "v2", branch="main", clone=FULL, is_local=True), OLDER),
+    },
+)
+def test_an_unprotected_checkout_goes_back_only_on_purpose(releases, tmp_path, job, expected):
+    job.is_unprotected = True
+    assert objection(job.start(releases, tmp_path)) == expected
+
+
+@table(
+    "job, expected",
+    {
+        "the branch has moved on": (Job("v1", "v2", revision="main"), OLDER),
+        "the branch has merged it": (Job("hotfix", "v2", {"main": "merged"}, revision="main"), DIVERGED),
+        "an older branch": (Job("v1", "v2", {"old": "v1"}, revision="old"), ""),
+        "a pin that goes back": (Job("pins-v1", "v2", {"main": "pins-v1"}, revision="main", pin="v1"), ""),
+        "an unpushed pin": (Job("pins-v2", "v3", revision="main", pin="v2"), ""),
+        "a pin that the branch keeps": (Job("pins-v1", "v2", {"main": "keeps-pin"}, revision="main", pin="v1"), ""),
+        "a pin that was rolled back": (
+            Job("pins-v2", "v1", {"main": "pins-v1"}, revision="main", pin="v2"),
+            OUTDATED_FIELD,
+        ),
+        "an outdated pin of an older commit": (
+            Job("pins-v2", "v3", {"main": "pins-v1"}, revision="main", pin="v2"),
+            OUTDATED_FIELD,
+        ),
+        "an outdated pin that is deployed": (Job("pins-v2", "v2", {"main": "pins-v1"}, revision="main", pin="v2"), ""),
+        "an outdated pin of a newer commit": (
+            Job("pins-v2", "hotfix", {"main": "pins-v1"}, revision="main", pin="v2"),
+            "",
+        ),
+        "a checkout from before the pin": (Job("v3", "v2", {"main": "pins-v2"}, clone=FULL), OUTDATED_FIELD),
+        "a checkout from before another pin": (
+            Job("v2", "v3", {"main": "pins-v1"}, "old", FULL, is_unprotected=True, revision="main"),
+            OLDER,
+        ),
+        "a branch from before another pin": (Job("v2", "v3", {"main": "pins-v1"}, clone=FULL), OLDER),
+        "the environment was removed since": (Job("v3", "v2", {"main": "removes-dev"}, clone=FULL), ""),
+        "a pin of a removed environment": (
+            Job("pins-v2", "v1", {"main": "removes-dev"}, revision="main", pin="v2"),
+            "",
+        ),
+        "a promoted commit": (Job("v1", "v2", promotion_path="p"), ""),
+    },
+)
+def test_a_declared_source_is_not_undone_by_an_older_declaration(releases, tmp_path, job, expected):
+    assert objection(job.start(releases, tmp_path)) == expected
+
+
+def test_an_outdated_revision_does_not_select_an_older_branch(releases, tmp_path):
+    job = Job("follows-old", "v2", {"main": "follows-main", "old": "v1"}, revision="old")
+    checkout = job.start(releases, tmp_path)
+    checkout.source = Source(releases["v1"])
+    assert objection(checkout) == OUTDATED_FIELD
+
+
+def test_a_checkout_from_before_a_promotion_does_not_replace_it(releases, tmp_path):
+    checkout = Job("v3", "v2", {"main": "promotes"}, clone=FULL).start(releases, tmp_path)
+    checkout.state = replace(checkout.state, promotions={"p": promoted(releases["v2"])})
+    assert objection(checkout) == OUTDATED_FIELD
+
+
+@pytest.mark.parametrize("choice", [{"override": "v1"}, {"is_proposal": True}])
+def test_an_override_or_a_proposal_may_be_older(releases, tmp_path, choice):
+    checkout = Job("v1", "v2").start(releases, tmp_path)
+    checkout.source = Source(releases["v1"], **choice)
+    assert objection(checkout) == ""
+
+
+@pytest.mark.parametrize(("base", "expected"), [("v1", OLDER), ("v2", ""), (None, "")])
+def test_a_snapshot_counts_as_its_base_even_if_a_commit_is_pinned(releases, tmp_path, base, expected):
+    job = Job(base or "v1", "v2", variables=CI, is_unprotected=True, revision="main", pin="v3")
+    checkout = job.start(releases, tmp_path)
+    checkout.source = worktree_source(releases["v2-snapshot"], releases.get(base))
+    assert objection(checkout) == expected
+
+
+def test_a_preview_stops_if_its_record_has_changed(releases, tmp_path):
+    checkout = Job("v3", "v2").start(releases, tmp_path)
+    state = replace(checkout.environment.state, is_disposable=True)
+    checkout.environment = replace(checkout.environment, state=state)
+    refusal(checkout.check_source, Code.PREVIEW_CHANGED)
+
+
+@table(
+    "job, operation, expected",
+    {
+        "a late job": (Job("v1", "v1"), "reconcile", OLDER),
+        "a teardown deploys no commit": (Job("v1", "v1"), "teardown", ""),
+        "the run may have been an override": (reset_to("v1", "v1", branch="main"), "reconcile", ""),
+    },
+)
+def test_an_interrupted_run_may_have_deployed_its_commit(releases, tmp_path, job, operation, expected):
+    checkout = job.start(releases, tmp_path)
+    checkout.state = replace(checkout.state, runs=dead_run(releases["v2"], operation))
+    assert objection(checkout) == expected
+
+
+@table(
+    "job, expected",
+    {
+        "no change": (reset_to("v1", "v2", clone=SHALLOW, changes_unit=False), ""),
+        "a changed unit": (reset_to("v1", "v2", clone=SHALLOW), OLDER),
+        "the clone has the history": (
+            Job("v1", "v2", {"main": "v1", "new": "v3"}, clone=FULL, changes_unit=False),
+            OLDER,
+        ),
+        "not a tip": (Job("v1", "feature", clone=FULL, changes_unit=False), OLDER),
+    },
+)
+def test_a_tip_that_changes_nothing_is_not_worth_a_fetch(releases, tmp_path, job, expected):
+    assert objection(job.start(releases, tmp_path)) == expected
+
+
+@pytest.mark.parametrize("options", [(), ("--filter=blob:none",)])
+def test_the_comparison_fetches_no_files_of_the_deployed_commit(releases, tmp_path, options):
+    checkout = reset_to("v1", "v2", clone=(*SHALLOW, *options)).start(releases, tmp_path)
+    assert objection(checkout) == OLDER
+    assert checkout.workspace.repository.resolve(releases["v2"]) is None
+
+
+RECORDED = deployed_state(S)
+
+
+def recording(**fields):
+    return replace(RECORDED, desired={"db": desired(**fields)})
+
+
+def with_record(**fields):
+    return replace(RECORDED, environment_record=replace(RECORDED.environment_record, **fields))
+
+
+@table(
+    "state",
+    {
+        "no record": snapshot(),
+        "another Environment": with_record(document={}),
+        "a removed unit": with_record(ownership=("db", "web")),
+        "a unit without a document": replace(RECORDED, desired={}),
+        "a held unit": recording(lifecycle=LifecycleState.HELD),
+        "another kind": replace(RECORDED, desired={"db": with_identity(desired(), kind="OpenTofu")}),
+        "another spec": recording(spec={}),
+        "other files": recording(inputs=InputRecord((InputFile("db.sh", "digest"),))),
+        "a fingerprint": recording(inputs=InputRecord(fingerprint="digest")),
+    },
+)
+def test_any_difference_from_the_state_counts_as_a_change(state):
+    assert _declares_recorded(prepared(Source(S), unit("db")), RECORDED)
+    assert not _declares_recorded(prepared(Source(S), unit("db")), state)
+
+
+def test_a_commit_that_attestations_refer_to_counts_as_a_change():
+    document = {"spec": {"attestations": ["qa"]}}
+    declared = prepared(Source(S), unit("db"), declared=environment(document=document))
+    assert not _declares_recorded(declared, with_record(document=document))
+
+
+@table(
+    "state, runs, expected",
+    {
+        "a newer commit": (RECORDED, dead_run("newer"), "newer"),
+        "the recorded commit": (RECORDED, dead_run(S), None),
+        "a teardown": (RECORDED, dead_run("newer", "teardown"), None),
+        "the first run": (snapshot(), dead_run("newer"), None),
+    },
+)
+def test_an_import_records_the_commit_of_the_interrupted_run(state, runs, expected):
+    found = imported_record(Estate(unit("db"), state=replace(state, runs=runs)).ledger())
+    assert (found and found.source_commit) == expected
