@@ -34,6 +34,19 @@ def test_version_contains_neither_a_ciphertext_nor_an_unencrypted_value():
     assert file.versions(["a", "b", "c"]) == {"a": "uauIa6", "b": "unencrypted"}
 
 
+@pytest.mark.parametrize(
+    ("name", "text", "entries"),
+    [
+        ("s.yaml", "db: {password: a}\nsops: {lastmodified: 'TIME'}\n", {"db.password": "a"}),
+        ("s.env", "#note=1\n\nsops.user=a\nsops_lastmodified=TIME\n", {"sops.user": "a"}),
+        ("s.ini", "x = 1\n;note=1\n[db]\ny = 2\n[sops]\nlastmodified = TIME\n", {"DEFAULT.x": "1", "db.y": "2"}),
+    ],
+)
+def test_name_selects_the_format_and_metadata_is_not_an_entry(name, text, entries):
+    data = text.replace("TIME", "1970-01-01T00:00:00Z").encode()
+    assert parse_sops_file(data, name) == SopsFile(entries, Instant(0))
+
+
 def test_invalid_file_is_empty():
     assert parse_sops_file(b"a: [", "s.yaml") == SopsFile()
 
@@ -52,3 +65,8 @@ def test_invalid_file_is_empty():
 def test_missing_changes(base, ours, theirs, is_missing):
     files = (SopsFile({"key": str(version)}, Instant(version)) for version in (base, ours, theirs))
     assert bool(missing_changes(*files)) == is_missing
+
+
+@pytest.mark.parametrize(("ours", "theirs"), [(None, Instant(1)), (Instant(1), None)])
+def test_their_change_is_missing_if_the_order_of_the_edits_is_unknown(ours, theirs):
+    assert missing_changes(SopsFile(), SopsFile({"key": "1"}, ours), SopsFile({"key": "2"}, theirs)) == {"key"}

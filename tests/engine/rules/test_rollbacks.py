@@ -5,55 +5,101 @@ from types import SimpleNamespace
 import pytest
 
 from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, Incident
 from nyl.engine.rules.deployment import is_deployed
-from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback
+from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
 from nyl.project.resources import EnvironmentSource
-from nyl.state.model.promotions import PromotedState, PromotedValue, PromotionEvidence, PromotionRecord, ValueProducer
+from tests.engine.promotion.records import promoted
+from tests.engine.rules.tables import table
 
 
-def record(commit: str, image: str = "a", *, rollback: bool = False) -> PromotionRecord:
-    values = {"image": PromotedValue(image, {}, ValueProducer("build", "uid"), "key")}
-    state = PromotedState("dev", "run", f"state-{image}", "observed")
-    return PromotionRecord("p", 1, state, commit, values, PromotionEvidence("published", ()), (), rollback, {})
-
-
-def rollback(attempted, used=None, current=None, *, path=None, **target) -> list[str]:
-    """Return the commands that restore v1, which used the promotion `used`."""
+def incident(attempted, used=None, current=None, *, path=None, retried=(), needs_import=False, **target) -> Incident:
+    """Return the incident that restores v1, which used the promotion `used`."""
     environment = SimpleNamespace(name="prod", source=EnvironmentSource(promotion_path=path))
-    promoted = {"p": current} if current else {}
+    records = {"p": current} if current else {}
     used = {"p": used} if used else {}
-    target = RollbackTarget(Deployment("v1", Instant(0)), frozenset(), used, tuple(promoted.values()), **target)
-    return [step.line for step in with_rollback(Incident(attempted), target, environment, promoted, ()).rollback]
+    target = RollbackTarget(Deployment("v1", Instant(0)), frozenset(), used, tuple(records.values()), **target)
+    return with_rollback(Incident(attempted, needs_import=needs_import), target, environment, records, retried)
 
 
+V1 = promoted("v1")
+V2 = promoted("v2")
 PROMOTE_V1 = "nyl promote p --revision v1 --reason rollback"
-CASES = {
-    "a branch": (rollback("v2"), ["nyl reconcile -e prod --source v1"]),
-    "the same version": (rollback("v1"), []),
-    "uncommitted files": (rollback("v2", is_worktree=True), []),
-    "a promotion": (rollback("v2", record("v1"), record("v2"), path="p"), [PROMOTE_V1, "nyl reconcile -e prod"]),
-    "a rollback that failed": (rollback("v0", record("v1"), record("v0", rollback=True), path="p"), []),
-    "a rollback that is promoted already": (
-        rollback("v2", record("v1"), record("v1", rollback=True), path="p"),
-        ["nyl reconcile -e prod"],
-    ),
-    "the same commit with other values": (
-        rollback("v1", record("v1"), record("v1", "b"), path="p"),
-        ["nyl promote p --state-revision state-a --reason rollback", "nyl reconcile -e prod"],
-    ),
-    "a branch with promoted values": (
-        rollback("v2", record("v1"), record("v2", "b")),
-        [PROMOTE_V1, "nyl reconcile -e prod --source v1"],
-    ),
-    "a complete hotfix": (rollback("v2", record("v0"), record("v0"), path="p"), ["nyl reconcile -e prod --source v1"]),
-}
+FROM_V1 = "nyl reconcile -e prod --source v1"
+RECONCILE = "nyl reconcile -e prod"
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_the_commands_restore_the_commit_and_its_values(case: str) -> None:
-    found, expected = CASES[case]
-    assert found == expected
+@table(
+    "arguments, path, expected",
+    {
+        "a branch": (("v2",), None, [FROM_V1]),
+        "the same version": (("v1",), None, []),
+        "a promotion": (("v2", V1, V2), "p", [PROMOTE_V1, RECONCILE]),
+        "a rollback that failed": (("v0", V1, promoted("v0", rollback=True)), "p", []),
+        "a rollback that is promoted already": (("v2", V1, promoted("v1", rollback=True)), "p", [RECONCILE]),
+        "the same commit with other values": (
+            ("v1", V1, promoted("v1", "b")),
+            "p",
+            ["nyl promote p --state-revision state-a --reason rollback", RECONCILE],
+        ),
+        "a branch with promoted values": (("v2", V1, promoted("v2", "b")), None, [PROMOTE_V1, FROM_V1]),
+        "a complete hotfix": (("v2", promoted("v0"), promoted("v0")), "p", [FROM_V1]),
+        "the first promotion": (("v2", None, V2), "p", [FROM_V1]),
+    },
+)
+def test_the_commands_restore_the_commit_and_its_values(arguments, path, expected) -> None:
+    assert [step.line for step in incident(*arguments, path=path).rollback] == expected
+
+
+def test_uncommitted_files_cannot_be_restored() -> None:
+    assert incident("v2", is_worktree=True).rollback == ()
+
+
+def test_a_retry_follows_the_promotion() -> None:
+    steps = incident("v2", V1, V2, path="p", retried=["db"]).rollback
+    assert [step.name for step in steps] == ["promote", "recover", "reconcile"]
+
+
+def test_a_killed_run_is_imported_before_the_promotion() -> None:
+    steps = incident("v2", V1, V2, path="p", needs_import=True).rollback
+    assert [step.line for step in steps] == ["nyl recover -e prod", PROMOTE_V1, RECONCILE]
+
+
+@table(
+    "arguments, path, expected",
+    {
+        "a source commit": (("v2",), None, "nyl plan -e prod --source v1"),
+        "a promotion": (("v2", V1, V2), "p", "nyl plan -e prod --promote p --revision v1"),
+        "both": (("v2", V1, V2), None, None),
+    },
+)
+def test_the_review_plans_the_whole_rollback_or_nothing(arguments, path, expected) -> None:
+    review = incident(*arguments, path=path).review
+    assert (review and review.line) == expected
+
+
+def test_two_promotions_cannot_be_reviewed() -> None:
+    environment = SimpleNamespace(name="prod", source=EnvironmentSource(promotion_path="p"))
+    target = RollbackTarget(Deployment("v1", Instant(0)), frozenset(), {"p": V1, "q": replace(V1, path="q")})
+    assert with_rollback(Incident("v2"), target, environment, {"p": V2, "q": V2}, ()).review is None
+
+
+@pytest.mark.parametrize(
+    ("advice", "expected"),
+    [
+        (command("promote", path="p", revision="<commit>"), PROMOTE_V1),
+        (command("promote", path="q", revision="<commit>"), "nyl promote q --revision <commit>"),
+        (command("promote", path="p"), "nyl promote p"),
+        (command("plan", "prod", revision="<commit>"), "nyl plan -e prod --revision <commit>"),
+    ],
+)
+def test_the_rollback_replaces_only_the_placeholder_of_its_path(advice, expected) -> None:
+    diagnostic = Diagnostic(Code.SOURCE_SUPERSEDED, "It failed.", Sentence(advice))
+    assert with_rollback_commit(diagnostic, incident("v2", V1, V2, path="p")).fix == f"`{expected}`"
 
 
 def test_a_unit_with_a_failed_test_is_not_deployed() -> None:

@@ -1,0 +1,258 @@
+"""The last complete deployment of a failed environment, from a state history in memory."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.commands import incidents
+from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport, Result, UnitReport
+from nyl.engine.prepare.sources import Source
+from nyl.state.model import commit_message as trailer
+from nyl.state.model.documents import Attempts, EnvironmentRecord, LifecycleState, PendingChange
+from tests.engine.builders import (
+    EARLIER,
+    HOLD,
+    KEY,
+    OTHER_KEY,
+    Estate,
+    desired,
+    environment,
+    failed,
+    receipt,
+    uncertain,
+    unit,
+)
+from tests.engine.promotion.histories import PATHS, History
+from tests.engine.promotion.records import promoted
+from tests.engine.resolution.jobs import prepared
+from tests.engine.rules.tables import table
+
+UNITS = (unit("db"), unit("web", "db"), unit("cdn"))
+
+
+class Runs(History):
+    """The runs of dev, whose unit `web` depends on `db`."""
+
+    def run(self, commit, *documents, only=None, operation="reconcile", trailers=None, summary=None, **results):
+        """Record a run. A unit without a result has executed, and `only` is the option --unit."""
+        record = EnvironmentRecord("dev", commit, ("cdn", "db", "web"), {})
+        entries = {name: {"result": results.get(name, "executed")} for name in only or record.ownership}
+        files = {PATHS.environment: record} | {PATHS.desired(each.unit.name): each for each in documents}
+        self.snapshot = replace(self.snapshot, environment_record=record)
+        trailers = {trailer.SOURCE_COMMIT: commit} | (trailers or {})
+        return self.write(operation, files, summary={"units": entries} | (summary or {}), trailers=trailers)
+
+    def fail(self, commit="bad", condition=None):
+        """Record a run in which `web` fails."""
+        return self.run(commit, web="failed").observe("web", condition=condition or failed(retryable=True))
+
+    def promote(self, commit, image="a"):
+        self.receive(promoted(commit, image))
+        return self
+
+    def hold(self, name):
+        held = desired(name, lifecycle=LifecycleState.HELD, hold=HOLD)
+        self.snapshot = replace(self.snapshot, desired={name: held})
+        return self
+
+
+@pytest.fixture
+def incident(monkeypatch):
+    """Return the function that finds the incident after some runs. `tests` are the statuses of `web`'s tests."""
+
+    def incident(runs, *units, tests=(), attempted=None, declared=None):
+        tips = {"desired_commit": runs.desired[-1].id, "observed_commit": runs.observed[-1].id}
+        runs.snapshot = replace(runs.snapshot, **tips)
+        monkeypatch.setattr(incidents, "SettledStates", lambda *_: runs.states)
+        project = SimpleNamespace(paths_to=lambda _: [SimpleNamespace(name="p")])
+        invocation = SimpleNamespace(states=SimpleNamespace(store=id), workspace=SimpleNamespace(worktree=project))
+        reports = tuple(AttestationReport("smoke", status) for status in tests)
+        rows = (UnitReport("web", "Command", Result.FAILED, attestations=reports),)
+        section = EnvironmentReport("dev", rows, source="source")
+        checked = prepared(Source("source"), *(units or UNITS), declared=declared)
+        ledger = Estate(state=runs.snapshot).ledger()
+        return incidents.with_incident(invocation, checked, ledger, section, attempted).incident
+
+    return incident
+
+
+def after_v1():
+    return Runs().run("v1")
+
+
+def last_complete(incident):
+    return incident.last_complete and incident.last_complete.source_commit
+
+
+OTHER_ENVIRONMENT = {trailer.ENVIRONMENT: "prod"}
+
+
+@table(
+    "runs, expected",
+    {
+        "a complete run": (after_v1().run("v2"), "v2"),
+        "a failed unit": (after_v1().run("v2", db="failed"), "v1"),
+        "a blocked unit": (after_v1().run("v2", db="blocked"), "v1"),
+        "only one unit": (after_v1().run("v2", only=["db"]), "v1"),
+        "each unit in turn": (after_v1().run("v2", only=["db"]).run("v2", only=["web", "cdn"]), "v2"),
+        "a retry": (after_v1().run("v2", db="failed").write("hold", {}).run("v2", only=["db"]), "v2"),
+        "a promotion between the turns": (after_v1().run("v2", db="failed").promote("v2").run("v2", only=["db"]), "v1"),
+        "a later failure of the same version": (after_v1().run("v2").run("v2", db="failed"), "v2"),
+        "an imported run": (after_v1().run("v2", operation="recover"), "v2"),
+        "a recovery without a run": (after_v1().write("recover", {}), "v1"),
+        "a teardown": (after_v1().run("v2", operation="teardown"), "v1"),
+        "another environment on the ref": (after_v1().run("v2", trailers=OTHER_ENVIRONMENT), "v1"),
+        "another project on the ref": (after_v1().run("v2", trailers={trailer.SOURCE_COMMIT: "other"}), "v1"),
+        "another project before the first run": (
+            Runs().write("reconcile", {}, trailers={trailer.SOURCE_COMMIT: "other"}),
+            None,
+        ),
+    },
+)
+def test_the_rollback_goes_to_the_last_run_that_deployed_every_unit(incident, runs, expected):
+    found = incident(runs.fail())
+    assert (last_complete(found), found.is_first) == (expected, expected is None)
+
+
+CURRENT = {"receipt": receipt()}
+ATTEMPTED = Attempts(started=True, receipt_run=EARLIER, receipt_key=KEY)
+
+
+@table(
+    "document, known, expected",
+    {
+        "accepted": (desired(source_commit="v2"), CURRENT, "v2"),
+        "it failed before it started": (desired(source_commit="v1"), CURRENT, "v1"),
+        "no document": (desired("cdn"), CURRENT, "v1"),
+        "no receipt": (desired(source_commit="v2"), {}, "v1"),
+        "still failed": (desired(source_commit="v2"), CURRENT | {"condition": replace(failed(), unstarted=True)}, "v1"),
+        "an earlier receipt": (desired(source_commit="v2"), {"receipt": receipt(OTHER_KEY)}, "v1"),
+        "cleared for a retry": (desired(source_commit="v2", attempts=ATTEMPTED), CURRENT, "v1"),
+    },
+)
+def test_a_failed_run_is_complete_once_its_result_is_accepted(incident, document, known, expected):
+    runs = after_v1().run("v2", document, db="failed").observe("db", **known)
+    assert last_complete(incident(runs.fail())) == expected
+
+
+def test_a_receipt_counts_only_if_the_next_run_found_it(incident):
+    runs = after_v1().run("v2", desired(source_commit="v2"), db="failed").fail().observe("db", **CURRENT)
+    assert last_complete(incident(runs)) == "v1"
+
+
+def test_a_receipt_in_an_unknown_commit_does_not_count(incident):
+    runs = after_v1().run("v2", desired(source_commit="v2"), db="failed").observe("db", **CURRENT)
+    runs.run("bad", web="failed", trailers={trailer.READ_OBSERVED: "rewritten"})
+    assert last_complete(incident(runs)) == "v1"
+
+
+WAITING = replace(HOLD, pending=PendingChange("v2"))
+
+
+def held_in_v2(name, *documents):
+    return after_v1().observe(name, **CURRENT).run("v2", *documents, **{name: "held"})
+
+
+@table(
+    "runs, expected",
+    {
+        "a change of a dependency waited": (held_in_v2("db", desired(hold=WAITING)), "v1"),
+        "no change waited": (held_in_v2("db", desired(hold=HOLD)), "v2"),
+        "a hold that is not in the document": (held_in_v2("db", desired()), "v2"),
+        "the unit had never run": (held_in_v2("db"), "v1"),
+        "the unit had failed": (held_in_v2("db", desired(key=OTHER_KEY, hold=HOLD)), "v1"),
+        "an unrelated unit": (held_in_v2("cdn", desired("cdn", hold=WAITING)), "v2"),
+        "the unit is still held": (held_in_v2("db", desired(hold=WAITING)).hold("db"), "v2"),
+    },
+)
+def test_the_rollback_precedes_a_change_that_a_hold_has_hidden(incident, runs, expected):
+    assert last_complete(incident(runs.fail())) == expected
+
+
+@table(
+    "status, held, expected",
+    {
+        "a failed test": (AttestationStatus.FAIL, "cdn", "v1"),
+        "a passed test": (AttestationStatus.PASS, "cdn", "v2"),
+        "the failed test of a held unit": (AttestationStatus.FAIL, "web", "v2"),
+    },
+)
+def test_a_failed_test_also_makes_dependencies_suspect(incident, status, held, expected):
+    runs = held_in_v2("db", desired(hold=WAITING)).run("bad", cdn="blocked").hold(held)
+    assert last_complete(incident(runs, tests=[status])) == expected
+
+
+@table(
+    "declared, condition, is_retried",
+    {
+        "failed": (unit("web", idempotent=True), failed(), True),
+        "failed and retryable": (unit("web"), failed(retryable=True), False),
+        "uncertain": (unit("web"), uncertain(), True),
+        "uncertain and idempotent": (unit("web", idempotent=True), uncertain(), False),
+        "it needs an operator": (unit("web", idempotent=True), replace(uncertain(), needs_operator=True), True),
+        "no longer declared": (unit("db"), uncertain(), True),
+    },
+)
+def test_the_rollback_retries_a_unit_that_would_not_run_again(incident, declared, condition, is_retried):
+    found = incident(after_v1().fail(condition=condition), declared)
+    assert found.retried == (("web",) if is_retried else ())
+
+
+def test_forward_only_units_are_listed(incident):
+    assert incident(after_v1().fail(), unit("db", forwardOnly=True), unit("web")).forward_only == ("db",)
+
+
+def unstarted(runs, commit):
+    """Record a run that changes only the observed ref."""
+    return runs.observe("web", {trailer.SOURCE_COMMIT: commit}, condition=failed())
+
+
+@table(
+    "runs, attempted",
+    {
+        "the recorded commit": (after_v1().fail(), "bad"),
+        "a unit failed before it started": (unstarted(after_v1(), "v2").write("verify", observed={}), "v2"),
+        "a later run": (unstarted(after_v1(), "v2").run("v3"), "v3"),
+        "no run": (Runs(), "source"),
+    },
+)
+def test_the_attempted_commit_is_that_of_the_last_run(incident, runs, attempted):
+    assert incident(runs).attempted == attempted
+
+
+@table(
+    "runs, expected",
+    {
+        "a commit": (after_v1().fail(), ["nyl reconcile -e dev --source v1"]),
+        "uncommitted files": (Runs().run("v1", summary={"worktreeSource": {"files": 1}}).fail(), []),
+        "values that were promoted again": (
+            Runs().promote("v1").run("v1").promote("v1", "b").promote("bad").fail(),
+            ["nyl promote p --state-revision state-a --reason rollback", "nyl reconcile -e dev --source v1"],
+        ),
+    },
+)
+def test_the_rollback_restores_the_run_with_its_promotions(incident, runs, expected):
+    assert [step.line for step in incident(runs).rollback] == expected
+
+
+def test_a_preview_has_no_rollback(incident):
+    preview = environment(state=replace(environment().state, is_disposable=True))
+    assert incident(after_v1().fail(), declared=preview) is None
+
+
+def test_a_deployment_beyond_the_search_is_unknown(incident, monkeypatch):
+    monkeypatch.setattr(incidents, "_SEARCHED_COMMITS", 1)
+    found = incident(after_v1().fail())
+    assert (found.last_complete, found.is_first) == (None, False)
+
+
+def test_an_unreadable_history_does_not_hide_the_failure(incident, monkeypatch):
+    def fail(*_):
+        raise NylError(Code.SOURCE_MISSING, "The history is unavailable.", "fetch it")
+
+    monkeypatch.setattr(incidents, "unit_results", fail)
+    found = incident(after_v1().fail())
+    assert (found.attempted, found.last_complete, found.is_first) == ("bad", None, False)
