@@ -38,7 +38,8 @@ def commits(tmp_path_factory):
     branches = {"side: m0": {}, "late: m38": {}, "merge: m2 side": {}, "pulled: side merge": {}, "unrelated": {}}
     fixes = {"a: m0": {"a": "a"}, "b: m0": {"b": "b"}, "ab: a b": {"b": "b"}, "ba: b a": {"a": "a"}}
     conflicts = {"c: m0": {"a": "c"}, "ac: a c": {}, "ca: c a": {}, "au: a unrelated": {}, "ua: unrelated a": {}}
-    return NamedCommits(tmp_path_factory.mktemp("commits")).add(line | branches | fixes | conflicts)
+    shortcuts = {"x: m40 m1": {}, "y: m40 m1": {}}
+    return NamedCommits(tmp_path_factory.mktemp("commits")).add(line | branches | fixes | conflicts | shortcuts)
 
 
 @pytest.fixture
@@ -75,6 +76,14 @@ def test_a_commit_precedes_its_descendants(commits, clone, options, commit, othe
     remote = clone("m40", *options)
     assert precedes(remote.repository, remote, commits[commit], commits[other], ()) is expected
     assert remote.repository.is_shallow is (options == (SHALLOW,))
+
+
+def test_the_order_of_two_lost_commits_is_unknown(commits, clone):
+    assert search_history(clone("m2", SHALLOW), commits["lost"], ["2" * 40]) is None
+
+
+def test_a_search_without_refs_gives_up_if_the_server_rejects_ids(commits, clone):
+    assert search_history(clone("m3", SHALLOW, ONLY_TIPS), commits["m0"], [commits["m2"]], ()) is None
 
 
 def test_the_search_follows_a_branch_that_has_merged_its_base(commits, clone):
@@ -145,6 +154,10 @@ def test_merge_bases_that_cannot_be_merged_stay_separate(commits, local, commit,
     assert set(map(commits.name_of, combined_merge_bases(local, commits[commit], commits[other]))) == bases
 
 
+def test_a_shortcut_to_an_old_commit_does_not_make_it_a_merge_base(commits, clone):
+    assert combined_merge_bases(clone("x", SHALLOW), commits["x"], commits["y"]) == (commits["m40"],)
+
+
 def test_merge_bases_are_combined_if_they_do_not_conflict(commits, local):
     if local.repository.git("merge-tree", "--write-tree", "HEAD", "HEAD").code != 0:
         pytest.skip("Git is older than 2.38")
@@ -167,12 +180,18 @@ def test_a_commit_is_fetched_without_history_if_possible(commits, clone, options
     assert remote.repository.is_shallow is is_shallow
 
 
-@pytest.mark.parametrize(("tips", "is_fetched"), [(["m40"], True), ([], False)])
-def test_a_nearby_commit_is_fetched_and_connected(commits, clone, tips, is_fetched):
+def test_a_nearby_commit_is_fetched_and_connected(commits, clone):
     remote = clone("m40", SHALLOW)
-    fetch_nearby(remote, commits["m30"], [commits[tip] for tip in tips])
-    assert bool(remote.repository.resolve(commits["m30"])) is is_fetched
-    assert is_ancestor(remote.repository, commits["m30"], [commits["m40"]]) is is_fetched
+    fetch_nearby(remote, commits["m30"], [commits["m40"]])
+    assert remote.repository.resolve(commits["m30"])
+    assert is_ancestor(remote.repository, commits["m30"], [commits["m40"]])
+
+
+@pytest.mark.parametrize(("options", "tips"), [([SHALLOW], []), ([], ["m2"])])
+def test_a_nearby_commit_is_fetched_only_to_compare_it_in_a_shallow_clone(commits, clone, options, tips):
+    remote = clone("m2", *options)
+    fetch_nearby(remote, commits["side"], [commits[tip] for tip in tips])
+    assert remote.repository.resolve(commits["side"]) is None
 
 
 @pytest.mark.parametrize("options", [(), (ONLY_TIPS,)])
@@ -215,8 +234,12 @@ def test_the_boundary_does_not_count_as_a_change(commits, clone):
     assert last_change(remote, commits["m3"], "other") is None
 
 
-@pytest.mark.parametrize(("paths", "expected"), [(["file"], ["m0"]), ([], [])])
-def test_a_root_commit_has_no_commit_before_its_change(commits, local, paths, expected):
+def test_a_root_commit_at_the_boundary_hides_no_history(commits, clone):
+    assert last_change(EmbeddedRemote(clone("m0", SHALLOW).repository), commits["m0"], "file") == commits["m0"]
+
+
+@pytest.mark.parametrize(("paths", "expected"), [(["file"], ["m0"]), ([], []), (["a\nfile", "a"], [])])
+def test_the_commits_before_the_changes_of_a_path_are_listed(commits, local, paths, expected):
     found = commits_before_changes(local.repository, commits["m3"], paths, 9)
     assert list(map(commits.name_of, found)) == expected
 

@@ -12,7 +12,8 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
-from tests.engine.builders import NOW, Estate, S, StillClock, codes, desired, observed, receipt, snapshot, unit
+from nyl.units.commands.driver import CommandDriver
+from tests.engine.builders import COMMAND, NOW, Estate, S, StillClock, codes, desired, observed, receipt, snapshot, unit
 from tests.engine.projects import refusal
 from tests.engine.promotion.records import promoted
 from tests.engine.resolution.jobs import prepared, worktree_source
@@ -59,8 +60,9 @@ def ran_with(version, name="db", **fields):
 class Run:
     """A run of units that receive the secret `token`."""
 
-    def __init__(self, workspace, *recorded, units=None, source=None, base_branch=None):
-        self._prepared = prepared(source or Source(workspace.head), *([reader()] if units is None else units))
+    def __init__(self, workspace, *recorded, units=None, source=None, base_branch=None, driver=COMMAND):
+        declared = [reader()] if units is None else units
+        self._prepared = prepared(source or Source(workspace.head), *declared, driver=driver)
         self._state = snapshot(*recorded)
         invocation = SimpleNamespace(workspace=workspace, base_branch=base_branch)
         self.rotations = Rotations(invocation, self._prepared, self._state)
@@ -106,8 +108,11 @@ def test_a_proposal_is_planned_with_its_own_secrets(commits, checkout):
 
 @table(
     "has_secrets, is_snapshot, expected",
-    {"a commit": (True, False, [Code.SECRET_UNCOMMITTED.value]), "--worktree": (True, True, [])}
-    | {"no unit uses the file": (False, False, [])},
+    {
+        "a commit": (True, False, [Code.SECRET_UNCOMMITTED.value]),
+        "--worktree": (True, True, []),
+        "no unit uses the file": (False, False, []),
+    },
 )
 def test_uncommitted_secrets_are_reported_unless_requested(checkout, has_secrets, is_snapshot, expected):
     workspace = checkout("new")
@@ -164,6 +169,17 @@ def test_the_reminder_of_a_one_off_script_ends(checkout, head, is_idempotent, re
     others = (ran_with(NEW, "web", reported_rotations={"token": reported}), (None, observed("failed")))
     run = Run(checkout(head), ran_with(OLD), *others, units=[reader(idempotent=is_idempotent)])
     assert codes(run.plan()) == expected
+
+
+def test_the_reminder_of_a_secret_that_only_the_driver_reads_ends(checkout):
+    driver = CommandDriver()
+    driver.secrets = lambda _: ["token"]
+    assert Run(checkout("forgotten"), ran_with(OLD), units=[unit("db", idempotent=True)], driver=driver).plan() == []
+
+
+def test_the_reminder_of_another_kind_does_not_end(checkout):
+    stack = replace(reader(idempotent=False), kind="Stack")
+    assert codes(Run(checkout("forgotten"), ran_with(OLD), units=[stack]).plan()) == [ROTATED]
 
 
 @pytest.mark.parametrize(("name", "reported"), [("db", {}), ("web", {"token": NEW})])

@@ -140,6 +140,17 @@ def test_fix_takes_only_the_newer_secrets_from_another_branch(checkout, head, ma
     assert advice in fix_of(SecretsFile(checkout(head, main, branch), "dev").check_deployed, deployed("B"), TOKEN)
 
 
+def test_fix_pulls_the_branch_of_the_checkout(checkout):
+    file = SecretsFile(checkout("A", branch="main", is_clone=True), "dev")
+    assert "`git pull " in fix_of(file.check_deployed, deployed("B"), TOKEN)
+
+
+def test_fix_does_not_overwrite_an_uncommitted_edit(checkout):
+    workspace = checkout("hotfix")
+    (workspace.root / "secrets.env").write_text(secrets("A", more="# note\n")["secrets.env"])
+    assert "`sops edit`" in fix_of(SecretsFile(workspace, "dev").check_deployed, deployed("B"), TOKEN)
+
+
 @pytest.mark.parametrize("commit", ["lost", "start", "outside"])
 def test_commit_without_the_file_has_no_secrets(commits, checkout, commit):
     assert SecretsFile(checkout("A"), "dev").at(commits[commit]) == SopsFile()

@@ -20,7 +20,8 @@ from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import EnvironmentRecord, InputRecord
 from nyl.state.model.snapshot import RunRef, StateSnapshot
-from tests.engine.builders import EARLIER, StillClock, check, desired, environment, run_ref, snapshot, unit
+from nyl.units.driver import Driver
+from tests.engine.builders import COMMAND, EARLIER, StillClock, check, desired, environment, run_ref, snapshot, unit
 from tests.git.building import ME
 from tests.git.named_commits import NamedCommits
 
@@ -28,11 +29,13 @@ OVERRIDE = "sourceOverride: {}"
 """The part of a transition's message that shows a run with --source."""
 
 
-def prepared(source: Source, *units: RenderedUnit, declared: Environment | None = None) -> PreparedEnvironment:
+def prepared(
+    source: Source, *units: RenderedUnit, declared: Environment | None = None, driver: Driver = COMMAND
+) -> PreparedEnvironment:
     """Return dev with units that read no files."""
     project = SimpleNamespace(paths_from=lambda _: ())
     rendered = RenderedEnvironment(declared or environment(), source, project, Rendering({}))
-    checked = check(*units)
+    checked = check(*units, driver=driver)
     inputs = dict.fromkeys(checked, UnitInputs(InputRecord(), {}))
     return PreparedEnvironment(rendered, checked, tuple(checked), {}, inputs)
 

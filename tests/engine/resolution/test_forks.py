@@ -103,10 +103,21 @@ def test_only_an_ancestor_rolls_back_a_removal(commits, forks, source, recorded,
     assert found.rolls_back_removal(desired(), commits[recorded]) is rolls_back
 
 
+@pytest.mark.parametrize(("source", "name", "is_removed"), [("removes", "db", True), ("hotfix", "newer", False)])
+def test_a_hotfix_tears_down_only_a_unit_that_it_has_removed(commits, forks, source, name, is_removed):
+    found = forks(source)
+    assert found.removes(desired(name), commits["v2"]) is is_removed
+    assert found.keeps(desired(name), commits["v2"], is_forward_only=False) is not is_removed
+
+
 @table(
     "source, is_added",
-    {"a later commit": ("v4", True), "a rollback": ("v1", False), "a hotfix": ("hotfix", False)}
-    | {"a hotfix that restores it": ("restores", True)},
+    {
+        "a later commit": ("v4", True),
+        "a rollback": ("v1", False),
+        "a hotfix": ("hotfix", False),
+        "a hotfix that restores it": ("restores", True),
+    },
 )
 def test_a_former_unit_returns_only_if_the_source_adds_it(commits, forks, source, is_added):
     assert forks(source).adds_again(FormerUnit(identity("db"), commits["v3"])) is is_added

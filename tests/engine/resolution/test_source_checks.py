@@ -10,6 +10,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.source_checks import _declares_recorded, imported_record
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
+from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit
 from tests.engine.projects import refusal
 from tests.engine.promotion.records import promoted
@@ -65,9 +66,11 @@ def reset_to(commit, deployed, **fields):
         "older than the base of a snapshot": (Job("v1", "v2-snapshot"), OLDER),
         "the base of a snapshot": (Job("v2", "v2-snapshot"), ""),
         "older than a snapshot that is not fetched": (reset_to("v1", "v2-snapshot", clone=SHALLOW), OLDER),
+        "newer than a snapshot that is not fetched": (Job("v3", "v2-snapshot", clone=SHALLOW), ""),
         "the base of a snapshot that is not fetched": (reset_to("v2", "v2-snapshot", clone=SHALLOW), ""),
         "offline, without the deployed commit": (Job("v3", "feature", clone=FULL, is_local=True), DIVERGED),
         "offline and shallow": (Job("v3", "feature", clone=SHALLOW, is_local=True), UNKNOWN),
+        "offline, an amended commit": (Job("hotfix", "v2", {"fix": "hotfix"}, "main", FULL, is_local=True), ""),
         "offline, after another branch": (reset_to("hotfix", "v2", is_local=True), ""),
     },
 )
@@ -81,6 +84,8 @@ def test_a_protected_checkout_does_not_go_back(releases, tmp_path, job, expected
         "a person's choice": (Job("v1", "v2"), ""),
         "a rerun in CI": (Job("v1", "v2", variables=CI), OLDER),
         "another branch in CI": (Job("hotfix", "v2", variables=CI), ""),
+        "a rerun at the tip of an unknown branch": (Job("v1", "v2", {"old": "v1"}, variables=CI), OLDER),
+        "a reset to before the deployed merge": (Job("hotfix", "merged", {"other": "merged"}, "main", FULL), OLDER),
         "an older branch": (Job("v1", "v2", branch="old"), ""),
         "an older branch in CI": (
             Job("v1", "v2", {"old": "v1"}, variables=CI | {"BRANCH_NAME": "old"}, clone=FULL),
@@ -109,6 +114,7 @@ def test_an_unprotected_checkout_goes_back_only_on_purpose(releases, tmp_path, j
         "the branch has moved on": (Job("v1", "v2", revision="main"), OLDER),
         "the branch has merged it": (Job("hotfix", "v2", {"main": "merged"}, revision="main"), DIVERGED),
         "an older branch": (Job("v1", "v2", {"old": "v1"}, revision="old"), ""),
+        "an older branch, offline": (Job("v1", "v2", {"old": "v1"}, revision="old", is_local=True), ""),
         "a pin that goes back": (Job("pins-v1", "v2", {"main": "pins-v1"}, revision="main", pin="v1"), ""),
         "an unpushed pin": (Job("pins-v2", "v3", revision="main", pin="v2"), ""),
         "a pin that the branch keeps": (Job("pins-v1", "v2", {"main": "keeps-pin"}, revision="main", pin="v1"), ""),
@@ -243,6 +249,12 @@ def with_record(**fields):
 def test_any_difference_from_the_state_counts_as_a_change(state):
     assert _declares_recorded(prepared(Source(S), unit("db")), RECORDED)
     assert not _declares_recorded(prepared(Source(S), unit("db")), state)
+
+
+def test_a_driver_that_completes_its_inputs_counts_as_a_change():
+    driver = CommandDriver()
+    driver.complete = None
+    assert not _declares_recorded(prepared(Source(S), unit("db"), driver=driver), RECORDED)
 
 
 def test_a_commit_that_attestations_refer_to_counts_as_a_change():

@@ -29,6 +29,9 @@ FORMS = {
         pytest.param(["a0bcd1", "a1bcd1", "a1bcd0"], ["a0bcd0"], True, id="revert of one of two opposite edits"),
         pytest.param(["abc", "bc"], ["bca"], True, id="removed line restored elsewhere"),
         pytest.param(["a0bcd1", "a1bcd1"], ["a1bcd0"], False, id="opposite edit elsewhere"),
+        pytest.param(["1bcda0", "1bcda1"], ["0bcda1"], False, id="opposite edit further up"),
+        pytest.param(["ab", "Ab"], ["Aa"], False, id="old line replaces another one"),
+        pytest.param(["abc", "a"], ["ab"], False, id="one line of a removed block added"),
         pytest.param(["abcd1", "a1bcd1"], ["a1bcd"], False, id="copy of a new line removed elsewhere"),
         pytest.param(["a", "ab"], ["aB"], False, id="new line changed again"),
         pytest.param(["a", "abc"], ["ab"], False, id="new block shortened"),
@@ -50,3 +53,14 @@ def test_a_revert_follows_a_renamed_file(edited, reverted):
     deployed, source = (FORMS["main.tf"]([line]) for line in ("old", "new"))
     before, after = (UnitVersion(files={("", "db.tf"): (line, False)}) for line in ("new", edited))
     assert reverted_lines(Changes(deployed, source, [(deployed, source)], (before, after)), str.encode) == reverted
+
+
+@pytest.mark.parametrize(
+    ("deployed", "source", "name"),
+    [
+        pytest.param(UnitVersion(), FORMS["main.tf"]("a"), "main.tf", id="new file"),
+        pytest.param(UnitVersion({"size": 1}), UnitVersion({"size": 2}), "spec.size", id="number"),
+    ],
+)
+def test_a_revert_may_undo_a_whole_file_or_value(deployed, source, name):
+    assert reverted_lines(Changes(deployed, source, [(deployed, source)], (source, deployed)), str.encode) == (name,)

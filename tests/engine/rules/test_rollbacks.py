@@ -1,7 +1,5 @@
 """The commands that restore the last complete deployment."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from nyl.core.clock import Instant
@@ -12,25 +10,29 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, Incident
 from nyl.engine.rules.deployment import is_deployed
 from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
-from nyl.project.resources import EnvironmentSource
+from nyl.project.resources import Environment, EnvironmentSource
+from tests.engine.builders import environment
 from tests.engine.promotion.records import promoted
 from tests.engine.rules.tables import table
 
-
-def incident(attempted, used=None, current=None, *, path=None, retried=(), needs_import=False, **target) -> Incident:
-    """Return the incident that restores v1, which used the promotion `used`."""
-    environment = SimpleNamespace(name="prod", source=EnvironmentSource(promotion_path=path))
-    records = {"p": current} if current else {}
-    used = {"p": used} if used else {}
-    target = RollbackTarget(Deployment("v1", Instant(0)), frozenset(), used, tuple(records.values()), **target)
-    return with_rollback(Incident(attempted, needs_import=needs_import), target, environment, records, retried)
-
-
+DEPLOYMENT = Deployment("v1", Instant(0))
 V1 = promoted("v1")
 V2 = promoted("v2")
 PROMOTE_V1 = "nyl promote p --revision v1 --reason rollback"
 FROM_V1 = "nyl reconcile -e prod --source v1"
 RECONCILE = "nyl reconcile -e prod"
+
+
+def prod(path: str | None) -> Environment:
+    return environment("prod", source=EnvironmentSource(promotion_path=path))
+
+
+def incident(attempted, used=None, current=None, *, path=None, retried=(), needs_import=False, **target) -> Incident:
+    """Return the incident that restores v1, which used the promotion `used`."""
+    records = {"p": current} if current else {}
+    used = {"p": used} if used else {}
+    target = RollbackTarget(DEPLOYMENT, frozenset(), used, tuple(records.values()), **target)
+    return with_rollback(Incident(attempted, needs_import=needs_import), target, prod(path), records, retried)
 
 
 @table(
@@ -53,6 +55,11 @@ RECONCILE = "nyl reconcile -e prod"
 )
 def test_the_commands_restore_the_commit_and_its_values(arguments, path, expected) -> None:
     assert [step.line for step in incident(*arguments, path=path).rollback] == expected
+
+
+def test_a_commit_that_was_promoted_twice_with_the_same_values_is_selected_by_revision() -> None:
+    target = RollbackTarget(DEPLOYMENT, frozenset(), {"p": V1}, (V2, V1))
+    assert with_rollback(Incident("v2"), target, prod("p"), {"p": V2}, ()).rollback[0].line == PROMOTE_V1
 
 
 def test_uncommitted_files_cannot_be_restored() -> None:
@@ -83,9 +90,8 @@ def test_the_review_plans_the_whole_rollback_or_nothing(arguments, path, expecte
 
 
 def test_two_promotions_cannot_be_reviewed() -> None:
-    environment = SimpleNamespace(name="prod", source=EnvironmentSource(promotion_path="p"))
-    target = RollbackTarget(Deployment("v1", Instant(0)), frozenset(), {"p": V1, "q": replace(V1, path="q")})
-    assert with_rollback(Incident("v2"), target, environment, {"p": V2, "q": V2}, ()).review is None
+    target = RollbackTarget(DEPLOYMENT, frozenset(), {"p": V1, "q": replace(V1, path="q")})
+    assert with_rollback(Incident("v2"), target, prod("p"), {"p": V2, "q": V2}, ()).review is None
 
 
 @pytest.mark.parametrize(
