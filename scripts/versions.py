@@ -7,6 +7,7 @@ COMMITS = {
     "0.2.0": "4866eef81d41c4079c36e566f7a2ca7f9389e9dc",
     "0.3.0": "34871043096110e474c07345448fd469cfee8c25",
     "0.4.0": "4d25f60cc0c2606c33c4937c61fedc862fa71115",
+    "0.5.0": "038d88e245207bce3e7b3065ae22dc652b5985e4",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""

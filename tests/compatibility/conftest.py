@@ -11,11 +11,12 @@ from tests.support.servers.state_server import StateServer, state_server
 from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
+_QUICK = f"test_an_upgrade_runs_no_unit_after_a_rollback[{RELEASES[-1]}]"
+
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Keep only the latest release's project in the quick suite, so that its time does not grow with each release."""
-    is_latest = RELEASES[-1] in item.name
-    if "world" in item.fixturenames and not is_latest:
+    """Restoring a project takes too long for the quick suite, which therefore opens only the latest one, once."""
+    if "world" in item.fixturenames and item.name != _QUICK:
         item.add_marker("slow")
 
 

@@ -1,27 +1,28 @@
 """Record the compatibility fixture of a release, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record 0.4.0 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 0.5.0 RELEASE_VENV
 
-For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data.
+For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
+run record_projects.py and record_signatures.py.
+
 Record again only to cover more cases, and never with unreleased code: users have the data that the release wrote.
 """
 
 import hashlib
 import json
-import os
 import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
 from tests.compatibility import record_ownership, record_unfinished
 from tests.compatibility.declarations import PASS_SMOKE, declare_environment, declare_unit
 from tests.compatibility.fields import document_fields, schema_fields
-from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save, since, use_fixed_url
+from tests.compatibility.recording import recording
+from tests.compatibility.snapshot import FIXTURE, save, since, use_fixed_url
 from tests.support.actions.events import Event, pull_request, push
 from tests.support.actions.runner import ActionsRunner
 from tests.support.faults.crashes import until
@@ -97,19 +98,13 @@ REPORTS = (
 REPORTS_SINCE_0_3 = ("status -e attempted", "status -e twinned", "status -e outdated", "status -e pr-7")
 REPORTS_SINCE_0_4 = ("status -e patched", "get unit orders -e claiming", "status -e trial")
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {value: '%s'}\n"
-FIXED_HOST_NAME = "import os\nname = os.uname()\nos.uname = lambda: os.uname_result((name[0], 'runner', *name[2:]))\n"
 
 
 def main(release: str, venv: Path) -> None:
     fixture, python, scripts = FIXTURE / release, venv / "bin/python", Path(__file__).parent
     subprocess.run([python, "-I", scripts / "record_documents.py", fixture / "documents"], check=True)
-    os.environ["NYL_EXE"] = str(venv / "bin/nyl")
-    with tempfile.TemporaryDirectory() as name, chart_server(Path(name)) as charts, state_server() as states:
-        world = World(Path(name), url=REMOTE_URL)
-        (world.tmp / "sitecustomize.py").write_text(FIXED_HOST_NAME)
-        world.environ |= {"PYTHONPATH": name, "USER": "ci", **charts.environ, **buildah_environment()}
-        world.git("config", "user.name", "CI")
-        world.git("config", "user.email", "ci@example.com")
+    with recording(release, venv) as world, chart_server(world.tmp) as charts, state_server() as states:
+        world.environ |= charts.environ | buildah_environment()
         for environment in ("dev", "lifecycle", "killed"):
             declare_environment(world, environment)
         world.initialise("dev", "lifecycle", "killed")
@@ -143,11 +138,17 @@ def main(release: str, venv: Path) -> None:
             record_destructions(world, states, fixture)
             record_interface(world, release)
         save(world, release)
-        world.nyl("init", "--github")
-        shutil.copytree(world.root / ".github/workflows", fixture / "workflows", dirs_exist_ok=True)
-    for file in filter(Path.is_file, fixture.rglob("*")):
-        assert name not in file.read_text(), file
-        assert str(venv) not in file.read_text(), file
+        record_workflows(world, release)
+
+
+def record_workflows(world: World, release: str) -> None:
+    """Keep the generated workflows and setup action."""
+    fixture = FIXTURE / release
+    github = world.root / ".github"
+    world.nyl("init", "--github")
+    shutil.copytree(github / "workflows", fixture / "workflows", dirs_exist_ok=True)
+    if release in since("0.5.0"):
+        shutil.copytree(github / "actions/nyl-setup", fixture / "actions/nyl-setup", dirs_exist_ok=True)
 
 
 def record_tree(world: World, charts: ChartServer) -> None:

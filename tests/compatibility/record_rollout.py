@@ -1,16 +1,7 @@
-"""Record a project whose tree a release published for Argo CD. The upgrade tests publish it again.
-
-.venv/bin/python -m tests.compatibility.record_rollout 0.4.0 RELEASE_VENV
-"""
-
-import os
-import sys
-import tempfile
-from pathlib import Path
+"""Record a project whose tree a release published for Argo CD. The upgrade tests publish it again."""
 
 import yaml
 
-from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save
 from tests.support.kubernetes.adoption import IN_CLUSTER
 from tests.support.servers.http_git import serve
 from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, hook, resource
@@ -20,18 +11,11 @@ GIT_PORT = 8090
 """The tree contains the remote's URL, so the port is fixed. It is free in the network namespace of Argo CD's tests."""
 
 
-def main(release: str, venv: Path) -> None:
-    os.environ["NYL_EXE"] = str(venv / "bin/nyl")
-    with tempfile.TemporaryDirectory() as name:
-        world = World(Path(name), url=REMOTE_URL)
-        world.git("config", "user.name", "CI")
-        world.git("config", "user.email", "ci@example.com")
-        with serve(world.tmp, world.environ, port=GIT_PORT) as server:
-            declare(world, server.url("origin.git"))
-            world.commit("Declare the Releases")
-            world.nyl("publish-tree")
-        (FIXTURE / release / "rollout").mkdir(parents=True, exist_ok=True)
-        save(world, f"{release}/rollout")
+def record(world: World, _release: str) -> None:
+    with serve(world.tmp, world.environ, port=GIT_PORT) as server:
+        declare(world, server.url("origin.git"))
+        world.commit("Declare the Releases")
+        world.nyl("publish-tree")
 
 
 def declare(world: World, url: str) -> None:
@@ -50,7 +34,3 @@ def declare(world: World, url: str) -> None:
         files[f"applications/old/{name}.yaml"] = [release, *objects]
     for path, documents in files.items():
         world.write(path, yaml.safe_dump_all(documents, sort_keys=False))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1], Path(sys.argv[2]).resolve())

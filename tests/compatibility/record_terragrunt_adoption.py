@@ -1,16 +1,7 @@
-"""Record a Terragrunt repository that a release adopted, and whose dependencies were edited afterwards.
+"""Record a Terragrunt repository that a release adopted, and whose dependencies were edited afterwards."""
 
-.venv/bin/python -m tests.compatibility.record_terragrunt_adoption 0.4.0 RELEASE_VENV
-"""
-
-import os
 import re
-import sys
-import tempfile
-from pathlib import Path
 
-from tests.compatibility.record import FIXED_HOST_NAME
-from tests.compatibility.snapshot import FIXTURE, REMOTE_URL, save
 from tests.support.servers.state_server import state_server
 from tests.support.worlds.terragrunt import MODULE, dependency, root, stack
 from tests.support.worlds.world import World
@@ -46,14 +37,8 @@ def without_entries(unit: str) -> str:
     return text
 
 
-def main(release: str, venv: Path) -> None:
-    os.environ["NYL_EXE"] = str(venv / "bin/nyl")
-    with tempfile.TemporaryDirectory() as name, state_server() as states:
-        world = World(Path(name), url=REMOTE_URL)
-        (world.tmp / "sitecustomize.py").write_text(FIXED_HOST_NAME)
-        world.environ |= {"PYTHONPATH": name, "USER": "ci"}
-        world.git("config", "user.name", "CI")
-        world.git("config", "user.email", "ci@example.com")
+def record(world: World, release: str) -> None:
+    with state_server() as states:
         address = states.backend("${path_relative_to_include()}")["address"]
         world.write("root.hcl", root("http", f'address = "{address}"')).write("module/main.tf", MODULE)
         configure(world, ADOPTED if release == "0.3.0" else WITHOUT_CYCLE).nyl("discover", "--write")
@@ -63,8 +48,6 @@ def main(release: str, venv: Path) -> None:
         ordered.write_text(without_entries(ordered.read_text()) + "  dependsOn: [net]\n")
         configure(world, EDITED).reconcile(*ALL, timeout=600)
         configure(world, {"prod/base": stack("changed")}).reconcile(*ALL, timeout=600)
-        (FIXTURE / release / "terragrunt").mkdir(parents=True, exist_ok=True)
-        save(world, f"{release}/terragrunt")
 
 
 def configure(world: World, stacks: dict[str, str]) -> World:
@@ -72,7 +55,3 @@ def configure(world: World, stacks: dict[str, str]) -> World:
         world.write(f"live/{directory}/terragrunt.hcl", text)
     world.commit("Configure the stacks")
     return world
-
-
-if __name__ == "__main__":
-    main(sys.argv[1], Path(sys.argv[2]).resolve())

@@ -4,6 +4,7 @@ import importlib
 import json
 import shlex
 import sys
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -53,10 +54,14 @@ def test_public_functions_and_classes_still_import(surface: dict[str, Any]) -> N
     assert [f"{path}.{name}" for path, name in names if not hasattr(importlib.import_module(path), name)] == []
 
 
-@since_0_2
-def test_resource_and_report_schemas_keep_their_fields(world: World, release: str) -> None:
-    for kind, fields in json.loads((FIXTURE / release / "schemas.json").read_bytes()).items():
-        assert set(fields) <= schema_fields(world.nyl("schema", kind).json), kind
+@pytest.mark.slow
+def test_resource_and_report_schemas_keep_their_fields(tmp_path: Path) -> None:
+    world = World(tmp_path)
+    current = cache(lambda kind: schema_fields(world.nyl("schema", kind).json))
+
+    for release in since("0.2.0"):
+        for kind, fields in json.loads((FIXTURE / release / "schemas.json").read_bytes()).items():
+            assert set(fields) <= current(kind), (release, kind)
 
 
 @since_0_2
@@ -66,6 +71,7 @@ def test_reports_keep_their_exit_codes_and_keys(world: World, release: str) -> N
         assert set(recorded["keys"]) <= set(document_fields(report.json)), command
 
 
+@pytest.mark.slow
 @since_0_2
 @pytest.mark.parametrize("python", [sys.executable, "/uninstalled"], ids=["upgraded-in-place", "found-on-path"])
 def test_an_installed_hook_checks_a_push(tmp_path: Path, release: str, python: str) -> None:

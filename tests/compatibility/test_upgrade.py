@@ -102,6 +102,7 @@ def test_a_tree_renders_from_the_vendor_snapshot_and_only_its_catalog_changes(wo
     assert all(path.startswith("_nyl/catalog/") for path in details["changed"])
 
 
+@pytest.mark.slow
 @since_0_3
 def test_republishing_changes_no_workload_claim_or_hook(tmp_path: Path, release: str) -> None:
     world = restore(tmp_path, f"{release}/rollout")
@@ -261,8 +262,9 @@ def test_a_rejected_commit_needs_an_override(world: World, tag: str) -> None:
 
 
 @since_0_2
-def test_a_rollback_stays_deployed(world: World) -> None:
+def test_an_upgrade_runs_no_unit_after_a_rollback(world: World) -> None:
     assert world.reconcile("-e", "live").verdicts("live") == {"site": "current"}
+    assert world.ran() == []
 
 
 @since_0_3

@@ -105,7 +105,8 @@ def test_nyl_preview_updates_the_releases_comment(world: World, github: Hosting,
     assert services(world) == []
 
 
-def test_the_workflows_count_as_unedited(world: World) -> None:
+def test_an_update_needs_no_force_and_keeps_the_deployments(world: World) -> None:
     template(world.environment()).nyl("update", "github")
 
     world.nyl("update", "github", "--check")
+    assert {"nyl-plan", "nyl-reconcile", "nyl-deploy"} <= {file.stem for file in world.root.glob(".github/workflows/*")}

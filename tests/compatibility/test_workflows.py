@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.compatibility.snapshot import FIXTURE
+from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.actions.events import Event, merge_group, push, workflow_dispatch
-from tests.support.actions.runner import ACTION, ActionsRunner
+from tests.support.actions.runner import ACTION, ActionsRunner, load
 from tests.support.actions.steps import Inputs, StepsRun
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.world import World
@@ -37,6 +37,19 @@ def test_the_action_has_every_input_and_output_that_the_workflows_use(release: s
 
     assert {"command"} < inputs <= action["inputs"].keys()
     assert {"report"} <= outputs <= action["outputs"].keys()
+
+
+@pytest.mark.parametrize("release", since("0.5.0"))
+def test_current_workflows_pass_the_inputs_of_the_releases_setup_action(release: str) -> None:
+    """`nyl update github` never changes that action."""
+    declared = load(FIXTURE / release / "actions/nyl-setup/action.yml")["inputs"]
+    required = {name for name, each in declared.items() if each.get("required") == "true"}
+    jobs = [job for file in (ACTION / "workflows").iterdir() for job in load(file)["jobs"].values()]
+    calls = [step for job in jobs for step in job.get("steps", ()) if step.get("uses", "").endswith("/nyl-setup")]
+
+    assert calls
+    for call in calls:
+        assert required <= call["with"].keys() <= declared.keys()
 
 
 @pytest.fixture

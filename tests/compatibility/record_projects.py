@@ -1,0 +1,44 @@
+"""Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
+
+    .venv/bin/python -m tests.compatibility.record_projects 0.5.0 RELEASE_VENV [PROJECT]...
+
+Give a new scenario its own project: a test restores it faster than the large project of record.py.
+"""
+
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+from tests.compatibility import (
+    record_plan_only,
+    record_remote_state,
+    record_rollout,
+    record_rotation,
+    record_summaries,
+    record_terragrunt_adoption,
+    record_tree_preview,
+)
+from tests.compatibility.recording import recording
+from tests.compatibility.snapshot import FIXTURE, save
+
+PROJECTS = {
+    "plan-only": record_plan_only.record,
+    "remote-state": record_remote_state.record,
+    "rollout": record_rollout.record,
+    "rotation": record_rotation.record,
+    "summaries": record_summaries.record,
+    "terragrunt": record_terragrunt_adoption.record,
+    "tree-preview": record_tree_preview.record,
+}
+
+
+def main(release: str, venv: Path, names: Iterable[str]) -> None:
+    for name in names:
+        (FIXTURE / release / name).mkdir(parents=True, exist_ok=True)
+        with recording(release, venv) as world:
+            PROJECTS[name](world, release)
+            save(world, f"{release}/{name}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1], Path(sys.argv[2]).resolve(), sys.argv[3:] or PROJECTS)

@@ -1,0 +1,40 @@
+"""Current code finishes the secret rotation that record_rotation.py left."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.compatibility.record_rotation import KEY, SECRETS
+from tests.compatibility.snapshot import restore, since
+from tests.support.process.processes import Invocation
+from tests.support.worlds.sops import set_secret
+from tests.support.worlds.world import World
+
+pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.5.0"))]
+
+
+@pytest.fixture
+def world(tmp_path: Path, release: str) -> World:
+    world = restore(tmp_path, f"{release}/rotation")
+    world.environ["SOPS_AGE_KEY_FILE"] = str(world.project / KEY)
+    # Reminders of one-off scripts end 30 days after the file's last edit, which would hide `seed` in any case.
+    set_secret(world, SECRETS, "unused", "edited")
+    world.commit("Upgrade nyl")
+    return world
+
+
+def rotated_units(report: Invocation) -> list[str]:
+    warnings = (each["message"] for each in report.diagnostics if each["code"] == "NYL-SECRET-ROTATED")
+    return [message.rpartition(": ")[2] for message in warnings]
+
+
+def test_an_upgrade_runs_no_unit_and_reports_the_one_with_the_old_secret(world: World) -> None:
+    assert rotated_units(world.reconcile()) == ["web"]
+    assert world.ran() == []
+
+
+def test_a_reapply_delivers_the_new_secret_and_ends_the_warning(world: World) -> None:
+    world.reconcile("--unit", "web", "--reapply", "--reason", "Rotation")
+
+    assert world.ran() == ["web", "new-token"]
+    assert rotated_units(world.plan()) == []
