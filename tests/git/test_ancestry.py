@@ -1,8 +1,11 @@
 """Full and shallow clones give the same answers about ancestry, and a shallow one fetches little to do so."""
 
+import shutil
+
 import pytest
 
 from nyl.git.history import (
+    _newest,
     combined_merge_bases,
     commits_before_changes,
     commits_since,
@@ -68,7 +71,6 @@ def clone(commits, tmp_path):
         "a newer commit": ((SHALLOW,), "m40", "m30", False),
         "another branch": ((SHALLOW,), "m40", "late", False),
         "the other commit is lost": ((SHALLOW,), "m40", "lost", None),
-        "the commit is lost": ((SHALLOW,), "lost", "m40", False),
         "a server that rejects IDs": ((SHALLOW, ONLY_TIPS), "m1", "m30", True),
     },
 )
@@ -76,6 +78,35 @@ def test_a_commit_precedes_its_descendants(commits, clone, options, commit, othe
     remote = clone("m40", *options)
     assert precedes(remote.repository, remote, commits[commit], commits[other], ()) is expected
     assert remote.repository.is_shallow is (options == (SHALLOW,))
+
+
+def test_the_search_for_a_lost_commit_ends_with_its_first_fetch(commits, clone):
+    remote = clone("m40", SHALLOW)
+    assert search_history(remote, commits["lost"], [commits["m40"]]) is False
+    assert not is_ancestor(remote.repository, commits["m0"], [commits["m40"]])
+
+
+def test_questions_about_local_commits_need_no_remote(commits, clone, tmp_path):
+    remote = clone("merge", "--depth=2")
+    shutil.rmtree(tmp_path / "origin")
+    parent = commits["m2"]
+    tip = commits["merge"]
+    fetch_nearby(remote, parent, [tip])
+    fetch_between(remote, parent, tip)
+    assert fetch_commit(remote.repository, remote, parent)
+    assert (first_parents(remote, tip, 1), commits_since(remote, parent, tip)) == ([parent], [tip])
+
+
+@table(
+    "ours, depth, expected",
+    {
+        "the first fetch": ({"ours": 1}, 32, {"theirs", "ours"}),
+        "a later fetch": ({"ours": 1}, 128, {"theirs"}),
+        "only one side is cut off": ({}, 128, {"theirs"}),
+    },
+)
+def test_the_older_side_waits_until_the_newer_one_has_caught_up(ours, depth, expected):
+    assert _newest({"theirs": 2}, ours, depth) == expected
 
 
 def test_the_order_of_two_lost_commits_is_unknown(commits, clone):

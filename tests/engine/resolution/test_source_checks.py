@@ -86,7 +86,9 @@ def test_a_protected_checkout_does_not_go_back(releases, tmp_path, job, expected
         "another branch in CI": (Job("hotfix", "v2", variables=CI), ""),
         "a rerun at the tip of an unknown branch": (Job("v1", "v2", {"old": "v1"}, variables=CI), OLDER),
         "a reset to before the deployed merge": (Job("hotfix", "merged", {"other": "merged"}, "main", FULL), OLDER),
-        "an older branch": (Job("v1", "v2", branch="old"), ""),
+        "an older branch": (Job("v1", "v2", branch="old", clone=FULL), ""),
+        "a person's choice after a lost commit": (Job("v1", "lost"), ""),
+        "a reset to a merged branch": (Job("hotfix", "v2", {"main": "merged"}, "main", FULL), DIVERGED),
         "an older branch in CI": (
             Job("v1", "v2", {"old": "v1"}, variables=CI | {"BRANCH_NAME": "old"}, clone=FULL),
             "",
@@ -162,6 +164,12 @@ def test_a_checkout_from_before_a_promotion_does_not_replace_it(releases, tmp_pa
     assert objection(checkout) == OUTDATED_FIELD
 
 
+def test_a_late_job_stops_in_a_checkout_without_commits(releases, tmp_path):
+    checkout = Job("v1", "v2", revision="main").start(releases, tmp_path)
+    releases.git(checkout.root, "checkout", "-q", "--orphan", "empty")
+    assert objection(checkout) == OLDER
+
+
 @pytest.mark.parametrize("choice", [{"override": "v1"}, {"is_proposal": True}])
 def test_an_override_or_a_proposal_may_be_older(releases, tmp_path, choice):
     checkout = Job("v1", "v2").start(releases, tmp_path)
@@ -202,6 +210,10 @@ def test_an_interrupted_run_may_have_deployed_its_commit(releases, tmp_path, job
     "job, expected",
     {
         "no change": (reset_to("v1", "v2", clone=SHALLOW, changes_unit=False), ""),
+        "the deployed commit is at the boundary": (
+            Job("v1", "v3", {"main": "v1", "new": "v3"}, clone=(*SHALLOW, "--no-single-branch"), changes_unit=False),
+            "",
+        ),
         "a changed unit": (reset_to("v1", "v2", clone=SHALLOW), OLDER),
         "the clone has the history": (
             Job("v1", "v2", {"main": "v1", "new": "v3"}, clone=FULL, changes_unit=False),
@@ -212,6 +224,12 @@ def test_an_interrupted_run_may_have_deployed_its_commit(releases, tmp_path, job
 )
 def test_a_tip_that_changes_nothing_is_not_worth_a_fetch(releases, tmp_path, job, expected):
     assert objection(job.start(releases, tmp_path)) == expected
+
+
+def test_a_tip_that_changes_nothing_is_still_compared_with_an_interrupted_run(releases, tmp_path):
+    checkout = reset_to("v1", "v1", clone=SHALLOW, changes_unit=False).start(releases, tmp_path)
+    checkout.state = replace(checkout.state, runs=dead_run(releases["lost"]))
+    assert objection(checkout) == UNKNOWN
 
 
 @pytest.mark.parametrize("options", [(), ("--filter=blob:none",)])
