@@ -13,6 +13,7 @@ from nyl.core.clock import Instant
 from nyl.state import codec
 
 UNKNOWN = {"futureField": {"list": [1, None]}}
+DIGESTS = ("execution_key", "digest", "receipts", "values")
 FREE_FORM = {"z": ["no", "010", "", "café", "two\nlines"], "a": [1, 0.5, False, None, {}]}
 
 
@@ -27,7 +28,7 @@ def sample(kind: Any, name: str = "", parents: tuple[type, ...] = ()) -> Any:
     if kind in fixed:
         return fixed[kind]
     if kind is str:
-        return f"sha256:{name.encode().hex():0<64}" if name in ("execution_key", "digest", "receipts") else name
+        return f"sha256:{name.encode().hex():0<64}" if name in DIGESTS else name
     if origin in (Union, UnionType):
         # A desired unit's `attempts` contain another desired unit, whose own `attempts` stay empty.
         is_recursive = name == "attempts" and arguments[0] in parents
