@@ -22,6 +22,7 @@ _STATE = 0
 _PARENT = 1
 _GROUP = 2
 _FLAGS = 6
+_PF_EXITING = 0x4
 _PF_FORKNOEXEC = 0x40
 
 
@@ -285,9 +286,12 @@ def _processes() -> list[tuple[str, int]]:
 
 
 def _died_before_exec(pid: int) -> bool:
-    # Popen returns when the child has either called exec, which clears the flag, or died.
     fields = _stat(str(pid))
-    return bool(fields and int(fields[_PARENT]) == os.getpid() and int(fields[_FLAGS]) & _PF_FORKNOEXEC)
+    if not fields or int(fields[_PARENT]) != os.getpid():
+        return False
+    # Popen can return while exec is still in progress, before the kernel has cleared PF_FORKNOEXEC.
+    flags = int(fields[_FLAGS])
+    return bool(flags & _PF_FORKNOEXEC and flags & _PF_EXITING)
 
 
 def _stat(pid: str) -> list[bytes]:

@@ -5,12 +5,13 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from nyl.core.process.cancellation import CANCELLING_SIGNALS, CancellationToken
-from nyl.core.process.supervision import ToolCall
+from nyl.core.process.supervision import ToolCall, start_detached
 from nyl.core.process.tools import run_tool
 from nyl.core.tool_result import ToolResult
 from nyl.git.process import Gateway
@@ -61,6 +62,19 @@ def test_a_tool_killed_before_exec_runs_once(monkeypatch: pytest.MonkeyPatch, tm
 def test_a_tool_killed_after_exec_is_not_restarted(tmp_path: Path) -> None:
     assert run_shell("echo ran >> log; kill -INT $$", tmp_path).signal == signal.SIGINT
     assert (tmp_path / "log").read_text() == "ran\n"
+
+
+def test_a_child_that_has_not_finished_its_exec_is_not_awaited() -> None:
+    pid = os.fork()
+    if pid == 0:
+        signal.pause()
+        os._exit(0)
+    child = SimpleNamespace(pid=pid, wait=lambda: pytest.fail("This would block, because the child awaits its input."))
+    try:
+        assert start_detached(lambda: child) is child
+    finally:
+        os.kill(pid, signal.SIGKILL)
+        os.waitpid(pid, 0)
 
 
 @pytest.mark.tools
