@@ -1,6 +1,8 @@
-"""The stages of `.ci/run`, tried on a copy whose test command only reports its suite."""
+"""The stages of `.ci/run`, tried on a copy whose scripts only report their arguments."""
 
+import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -10,31 +12,76 @@ import yaml
 from tests.support.suites import SUITES
 
 ROOT = Path(__file__).parents[1]
-TEST_COMMAND = 'echo "ran $*"; [ "$2" != github ] || { echo "FAILED tests/test_a.py::test_b"; exit 1; }'
+FAIL = 'echo "FAILED tests/test_$2.py::test_b"; exit 1'
 
 
 @pytest.fixture
-def run(tmp_path):
+def command(tmp_path):
+    """Return the command that runs some stages. Each keyword is a shell command that replaces a suite's tests."""
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
     (tmp_path / "scripts").mkdir()
-    for name, text in {"tools": "true", "test": TEST_COMMAND}.items():
-        script = tmp_path / "scripts" / name
-        script.write_text(f"#!/bin/sh\n{text}\n")
-        script.chmod(0o755)
-    return lambda *stages: subprocess.run(["bash", tmp_path / ".ci/run", *stages], capture_output=True, text=True)
+    for name in ("first", "second"):
+        os.mkfifo(tmp_path / name)
+
+    def build(*stages, **suites):
+        cases = "".join(f"{suite}) {text} ;; " for suite, text in suites.items())
+        scripts = {"venv": "true", "tools": "echo installed", "test": f'echo "ran $*"; case $2 in {cases}esac'}
+        for name, text in scripts.items():
+            script = tmp_path / "scripts" / name
+            script.write_text(f"#!/bin/sh\n{text}\n")
+            script.chmod(0o755)
+        return ["bash", tmp_path / ".ci/run", *stages]
+
+    return build
 
 
-def test_only_the_named_stages_run(run):
-    result = run("quick", "faults")
+@pytest.fixture
+def run(command):
+    return lambda *stages, **suites: subprocess.run(
+        command(*stages, **suites), capture_output=True, text=True, timeout=60
+    )
+
+
+@pytest.mark.parametrize("stages", [["quick", "faults"], ["runner", "argocd"], ["argocd", "faults"]])
+def test_only_the_named_stages_run(run, stages):
+    result = run(*stages)
     assert result.returncode == 0
     assert result.stdout.count("\nran ") == 2
 
 
+def test_the_tools_are_installed_once_and_only_for_stages_that_need_them(run):
+    assert run("quick", "argocd", "faults").stdout.count("installed") == 1
+    assert "installed" not in run("quick").stdout
+
+
 def test_a_run_continues_after_a_failure_and_lists_it_last(run):
-    result = run("github", "faults")
+    result = run("github", "runner", "faults", "argocd", github=FAIL, runner=FAIL)
     assert result.returncode == 1
-    assert "ran --suite faults" in result.stdout
-    assert result.stdout.endswith("Failures:\n  github: tests\n    tests/test_a.py::test_b\n")
+    assert result.stdout.count("\nran ") == 4
+    assert result.stdout.partition("Failures:\n")[2].splitlines() == [
+        "  github: tests",
+        "    tests/test_github.py::test_b",
+        "  runner: tests",
+        "    tests/test_runner.py::test_b",
+    ]
+
+
+def test_a_waiting_stage_runs_in_parallel_and_its_output_stays_together(run):
+    argocd = "echo a1; echo >first; cat second >/dev/null; echo a2"
+    faults = "cat first >/dev/null; echo f1; echo >second"
+    assert "\na1\na2\n" in run("argocd", "faults", argocd=argocd, faults=faults).stdout
+
+
+def test_an_interrupt_stops_the_background_stages(command, tmp_path):
+    argocd = "trap 'touch stopped; exit' INT; echo >first; while :; do sleep 0.1; done"
+    faults = "cat first >/dev/null; echo >second; exec sleep 60"
+    arguments = command("argocd", "runner", "faults", argocd=argocd, faults=faults, runner="touch late")
+    with subprocess.Popen(arguments, start_new_session=True) as process:
+        (tmp_path / "second").read_text()
+        os.killpg(process.pid, signal.SIGINT)
+    assert process.returncode == 130
+    assert (tmp_path / "stopped").exists()
+    assert not (tmp_path / "late").exists()
 
 
 def test_an_unknown_stage_runs_nothing(run):

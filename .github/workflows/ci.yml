@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, package, quick, tools, github, runner, scenarios, faults, argocd]
+        stage: [lint, package, quick, scenarios, tools, github, faults, runner, argocd]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
