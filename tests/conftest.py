@@ -8,6 +8,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -15,7 +16,7 @@ from hypothesis import HealthCheck, settings
 from tests.support.environment import QUICK_PATH, TOOLS
 from tests.support.process.go_tools import collect_less_garbage
 from tests.support.servers.kube_api import KubeApi, kube_api_server
-from tests.support.suites import SUITES, suite_of
+from tests.support.suites import SUITES, suite_of, suites_in
 
 os.environ["PATH"] = QUICK_PATH or os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
 
@@ -28,8 +29,8 @@ settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)
 settings.register_profile("soak", _ANYWHERE, max_examples=1_000, derandomize=False)
 settings.load_profile("nyl")
 
-_FIRST = "tests/scenarios/drivers/test_docker.py"
-"""Starts first, because it takes a minute. Workers steal from the end of a queue, so its tests share one engine."""
+_FIRST = ("tests/scenarios/drivers/test_docker.py", "tests/scenarios/drivers/test_terragrunt_commits.py")
+"""These take minutes and start first. Workers steal from the end of a queue, so Docker's tests share one engine."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -41,6 +42,15 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if (count := metafunc.config.getoption("repeat")) > 1:
         metafunc.fixturenames.append("repetition")
         metafunc.parametrize("repetition", range(count))
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Skip the files of other suites, which every worker would import. False would override pytest's own rules."""
+    suite = config.getoption("suite")
+    if suite is None or not collection_path.match("test_*.py"):
+        return None
+    file = collection_path.relative_to(config.rootpath).as_posix()
+    return None if suite in suites_in(file) else True
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

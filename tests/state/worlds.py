@@ -39,7 +39,7 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.snapshot import Transition
 from nyl.state.store import StateParts, StateStore
-from tests.support.environment import QUIET_GIT, TOOL_PATH
+from tests.support.environment import KEEP_FREED_MEMORY, QUIET_GIT, TOOL_PATH
 from tests.support.worlds.repositories import kept, new_bare_repository, new_repository
 
 SOURCE = "8400718ac2236aa6b71cd5a9c43d4ddd94545257"
@@ -137,6 +137,7 @@ class World:
             "HOME": str(folder),
             "GIT_CONFIG_GLOBAL": str(QUIET_GIT),
             "GIT_CONFIG_NOSYSTEM": "1",
+            **KEEP_FREED_MEMORY,
         }
         self.origin = folder / "origin.git"
         new_bare_repository(self.origin, object_format=object_format)

@@ -31,6 +31,11 @@ _PATHS = {
 SUITES = ("quick", *_PATHS)
 
 
+def suites_in(file: str) -> set[str]:
+    """Return the suites that a file's tests can belong to."""
+    return {suite_of(file, marks) for marks in (set(), {"tools"}, {"slow"})}
+
+
 def suite_of(test_id: str, marks: Set[str]) -> str:
     """Return the suite of a test, from its path or else from its marks."""
     for suite, paths in _PATHS.items():

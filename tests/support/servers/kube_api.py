@@ -138,10 +138,11 @@ def kube_api_server(directory: Path) -> Iterator[KubeApi]:
 
 @contextmanager
 def running(command: Sequence[str | Path], log: Path, environ: Mapping[str, str]) -> Iterator[None]:
-    """Run a server in the directory of its log."""
+    """Run a server in the directory of its log. Go servers get a larger heap, to collect garbage less often."""
+    variables = {"GOGC": "400", **environ}
     with (
         log.open("wb") as output,
-        subprocess.Popen(command, cwd=log.parent, env=environ, stdout=output, stderr=output) as process,
+        subprocess.Popen(command, cwd=log.parent, env=variables, stdout=output, stderr=output) as process,
     ):
         try:
             yield
