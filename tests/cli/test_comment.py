@@ -52,6 +52,7 @@ def step(tmp_path: Path) -> Iterator[Step]:
 NAMED = ("--repository", "acme/shop", "--request", "7")
 
 
+@pytest.mark.slow
 def test_a_named_pull_request_is_commented_on_outside_actions_and_any_project(step: Step) -> None:
     details = step.details(*NAMED)
     (comment,) = step.server.comments
@@ -73,6 +74,7 @@ def test_the_event_names_the_pull_request(step: Step) -> None:
     assert all("/repos/acme/shop/" in each for each in step.server.requests if "/repos/" in each)
 
 
+@pytest.mark.slow
 def test_a_push_comments_on_the_pull_request_of_its_commit(step: Step) -> None:
     step.server.pulls = [Pull(6, BASE), Pull(7, MERGE)]
     assert step.event("push", {}).details()["request"] == 7
@@ -141,6 +143,7 @@ def test_a_body_that_is_not_text_is_an_error(step: Step) -> None:
     )
 
 
+@pytest.mark.slow
 def test_the_body_may_come_from_stdin(step: Step) -> None:
     words = [str(nyl_executable()), "comment", "upsert", "--key", "plan", "--body-file", "-", *NAMED]
     subprocess.run(words, cwd=step.tmp, env=step.environ, input=b"# Plan", check=True, timeout=60)

@@ -40,6 +40,7 @@ def test_help_rejects_unknown_commands(tmp_path: Path) -> None:
     assert "No such command 'x'" in warm("help", "plan", "x", cwd=tmp_path).stderr
 
 
+@pytest.mark.slow
 def test_version_forms_agree(known: World) -> None:
     assert known.nyl("version").stdout == known.nyl("--version").stdout
 
@@ -81,6 +82,7 @@ def shop(tmp_path: Path) -> Path:
     return project
 
 
+@pytest.mark.slow
 def test_declared_names_are_completed(tmp_path: Path) -> None:
     directory = shop(tmp_path) / "units"
     for line in (
@@ -111,6 +113,7 @@ def test_a_broken_project_completes_nothing(tmp_path: Path, file: str, text: str
     assert completions("nyl plan -e ", project) == []
 
 
+@pytest.mark.slow
 def test_completion_imports_neither_the_engine_nor_a_validator(tmp_path: Path) -> None:
     variables = {"_NYL_COMPLETE": "bash_complete", "COMP_WORDS": "nyl reconcile -e ", "COMP_CWORD": "3"}
     result = nyl(cwd=shop(tmp_path), PYTHONPROFILEIMPORTTIME="1", **variables)
@@ -131,6 +134,7 @@ def test_verbose_prints_git_calls_to_stderr(known: World, line: str) -> None:
     assert "+ git " not in quiet.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["plan", "reconcile", "history", "get output database/host"])
 def test_single_environment_is_the_default(known: World, line: str) -> None:
     assert known.nyl(*line.split()).stdout == known.nyl(*line.split(), "-e", "dev").stdout
@@ -162,11 +166,13 @@ def test_no_default_without_exactly_one_environment(world: World, command: str) 
     assert "Available environments: dev, prod." in world.nyl(command, exits=1).stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["-e dev -o json", "-e dev units -o json", "-o json --environment=dev units"])
 def test_get_accepts_the_environment_first(known: World, line: str) -> None:
     assert known.nyl("get", *line.split()).stdout == known.report("get", "units", "-e", "dev").stdout
 
 
+@pytest.mark.slow
 def test_failed_unit_is_an_error_in_text_only(world: World) -> None:
     result = world.environment().unit("bad", script="exit 3").initialise().report("reconcile", exits=3)
     assert "error NYL-UNIT-FAILED (bad)" in result.stderr

@@ -31,6 +31,7 @@ def discover(world: World, *arguments: str) -> dict[str, Any]:
     return {each["name"]: each for each in units}
 
 
+@pytest.mark.slow
 def test_adopts_a_repository_without_a_project(world: World) -> None:
     world.remove("nyl.toml").write("live/net/main.tofu", root("net"))
     world.write("live/app/main.tf", root("app") + 'module "m" {\n source = "../../lib"\n key = "net"\n}\n')
@@ -51,6 +52,7 @@ def test_adopts_a_repository_without_a_project(world: World) -> None:
     assert yaml.safe_load(discover(world)["app"]["yaml"]) == app
 
 
+@pytest.mark.slow
 def test_units_that_could_change_the_wrong_resources_are_disabled(world: World) -> None:
     modules = {
         "original": root("same"),
@@ -76,6 +78,7 @@ def test_units_that_could_change_the_wrong_resources_are_disabled(world: World) 
     assert discover(world) == {}
 
 
+@pytest.mark.slow
 def test_dependencies_follow_workspaces_and_omit_cycles(world: World) -> None:
     world.write("net/main.tf", root("net") + WORKSPACE)
     world.write("same/main.tf", root("same") + reads("net", "workspace = terraform.workspace"))
@@ -90,6 +93,7 @@ def test_dependencies_follow_workspaces_and_omit_cycles(world: World) -> None:
     assert {name for name, each in units.items() if each["review"]} == {"other", "b"}
 
 
+@pytest.mark.slow
 def test_a_fixed_state_is_enabled_in_one_environment_only(world: World) -> None:
     world.environment("dev").environment("prod", admission={"passthrough": []})
     world.write("a/main.tf", root("a")).write("b/main.tf", root("b"))
@@ -98,6 +102,7 @@ def test_a_fixed_state_is_enabled_in_one_environment_only(world: World) -> None:
     assert not discover(world)["b"]["enabled"]
 
 
+@pytest.mark.slow
 def test_existing_files_are_kept_and_invalid_options_write_nothing(world: World) -> None:
     world.environment(unitSelector={"matchLabels": {"team": "a"}}).write("units/app.yaml", "mine: true\n")
     world.write("live/app/main.tf", root("app") + WORKSPACE).commit()
@@ -123,11 +128,13 @@ def test_names_are_valid_and_unique() -> None:
     assert (names[""], names["dev/app"]) == ("root", "dev-app")
 
 
+@pytest.mark.slow
 def test_copy_of_a_disabled_units_backend_is_disabled(world):
     assert not discover(world.write("a/main.tf", root("same")).write("a/prod.tfvars", ""))["a"]["enabled"]
     assert not discover(world.write("b/main.tf", root("same")))["b"]["enabled"]
 
 
+@pytest.mark.slow
 def test_workspace_selected_in_the_working_tree_needs_review(world):
     world.write("a/main.tf", root("a")).write("a/.terraform/environment", "prod")
     assert "NYL-MODULE-REVIEW" in world.report("discover").codes
@@ -138,6 +145,7 @@ def settings(unit: dict[str, Any], *fields: str) -> dict[str, list[Any]]:
     return {each["name"]: [each[field] for field in fields] for each in unit["environments"]}
 
 
+@pytest.mark.slow
 def test_environments_are_adopted_one_at_a_time_under_one_name(world: World) -> None:
     for name in ("dev", "prod"):
         world.write(f"envs/{name}/net/main.tf", root(f"{name}/net"))
@@ -152,6 +160,7 @@ def test_environments_are_adopted_one_at_a_time_under_one_name(world: World) -> 
     assert discover(world) == discover(world, "-e", "prod") == {}
 
 
+@pytest.mark.slow
 def test_files_are_paired_by_environment_and_resolve_remote_states(world: World) -> None:
     partial = 'terraform {\n backend "s3" {}\n}\nvariable "env" {}\n' + RESOURCE
     world.write("net/main.tf", partial).write("app/main.tf", partial + reads("${var.env}/net"))
@@ -182,6 +191,7 @@ def test_synonyms_in_atlantis_projects_are_one_environment(world: World) -> None
     assert settings(units["db"], "varFiles") == {"prod": [["db/prod.tfvars"]]}
 
 
+@pytest.mark.slow
 def test_versions_are_not_copied_into_units(world: World) -> None:
     for name, version in {"old": "v1.5.7\r\n", "floating": "latest"}.items():
         world.write(f"{name}/main.tf", root(name)).write(f"{name}/.terraform-version", version)
@@ -192,6 +202,7 @@ def test_versions_are_not_copied_into_units(world: World) -> None:
     assert versions == {"old": None, "floating": None, "app": None, "exact": None, "range": None}
 
 
+@pytest.mark.slow
 def test_a_module_with_a_local_module_in_a_submodule_is_ready(world: World) -> None:
     library = World(world.tmp / "library").write("main.tf", "")
     library.commit()
@@ -202,6 +213,7 @@ def test_a_module_with_a_local_module_in_a_submodule_is_ready(world: World) -> N
     assert "vendor" not in str(discover(world)["app"])
 
 
+@pytest.mark.slow
 def test_atlantis_projects_are_imported(world: World) -> None:
     for name in ("app", "net", "unlisted"):
         world.write(f"{name}/main.tf", root(name))
@@ -230,6 +242,7 @@ def statuses(report: dict[str, Any]) -> dict[str, str]:
     return skipped | {each["path"]: each["status"] for unit in details["units"] for each in unit["environments"]}
 
 
+@pytest.mark.slow
 @pytest.mark.linux  # macOS cannot store these file names
 def test_a_problem_in_one_directory_affects_only_that_directory(world: World) -> None:
     chain = "".join(f" l{index + 1} = local.l{index}\n" for index in range(500))
@@ -259,6 +272,7 @@ def test_a_problem_in_one_directory_affects_only_that_directory(world: World) ->
     world.nyl("validate")
 
 
+@pytest.mark.slow
 def test_a_unit_is_ready_only_if_it_needs_no_edit(world: World) -> None:
     cases = {
         "ssh": ('module "m" { source = "../modules/net" }', "ready"),
@@ -288,6 +302,7 @@ def test_a_default_env_must_list_a_variable_for_each_provider(world: World, list
     assert statuses(world.report("discover", "--kind", "Terraform").json) == {"a": status}
 
 
+@pytest.mark.slow
 def test_unnamed_production_is_not_deployed_as_default(world: World) -> None:
     for directory in ("iac/shop/app", "iac/shop-staging/app", "iac/dns"):
         world.write(f"{directory}/main.tf", root(directory))
@@ -306,6 +321,7 @@ def test_unnamed_production_is_not_deployed_as_default(world: World) -> None:
     assert ('name in ["prod", "staging"]) | native }}' in app["yaml"], app["review"]) == (True, [])
 
 
+@pytest.mark.slow
 def test_a_module_uses_the_files_of_its_own_account(world: World) -> None:
     for account in ("billing", "network"):
         world.write(
@@ -319,6 +335,7 @@ def test_a_module_uses_the_files_of_its_own_account(world: World) -> None:
     assert settings(unit, "status", "backendFiles", "varFiles") == {"default": ["ready", files, files]}
 
 
+@pytest.mark.slow
 def test_terragrunt_units_are_adopted_without_running_their_commands(world: World) -> None:
     shared = f'terraform_binary = "terraform"\nlocals {{ a = run_cmd("touch", "{world.tmp}/ran", get_env("STAGE")) }}\n'
     world.write("terragrunt.hcl", shared + 'terraform { source = "${get_parent_terragrunt_dir()}/lib" }\n')
@@ -358,6 +375,7 @@ def test_terragrunt_modules_and_stacks_get_no_units(world: World) -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trees", [{"shop": "prod", "tools": "sandbox"}, {"shop": "prod"}])
 def test_a_root_does_not_use_the_files_of_another_tree(world: World, trees) -> None:
     for directory in ("shop/dns", "tools/ci"):

@@ -6,6 +6,7 @@ import yaml
 from tests.support.worlds.world import World
 
 
+@pytest.mark.slow
 def test_outputs_print_as_scripts_want_them(known: World) -> None:
     assert known.nyl("get", "output", "database/host", "-e", "dev").stdout == "db-small\n"
     assert known.nyl("get", "output", "database/port", "-e", "dev").stdout == "5432\n"
@@ -33,6 +34,7 @@ def test_an_unknown_unit_gets_a_suggestion(known: World) -> None:
     assert "did you mean database?" in known.nyl("get", "unit", "databse", "-e", "dev", exits=1).stderr
 
 
+@pytest.mark.slow
 def test_a_stale_value_prints_only_when_asked_for(world: World) -> None:
     world.environment().unit("a", writes={"x": "one"}).initialise()
     world.nyl("reconcile", "-e", "dev")
@@ -44,6 +46,7 @@ def test_a_stale_value_prints_only_when_asked_for(world: World) -> None:
     assert ended.stderr.startswith("\nwarning NYL-VALUE-UNRESOLVED (a)")
 
 
+@pytest.mark.slow
 def test_a_unit_prints_its_stored_documents(known: World) -> None:
     both = yaml.safe_load(known.nyl("get", "unit", "database", "-e", "dev").stdout)
     assert both == {
@@ -60,6 +63,7 @@ def test_units_show_what_is_declared_and_what_is_recorded(known: World) -> None:
     assert units[0]["file"] == "units/database.yaml:1"
 
 
+@pytest.mark.slow
 def test_units_of_an_environment_without_state_are_listed_too(world: World) -> None:
     world.pair().commit()
     table = world.nyl("get", "units", "-e", "dev").stdout.splitlines()
@@ -80,6 +84,7 @@ def test_an_empty_listing_prints_a_message(known: World) -> None:
     assert known.nyl("get", "artifacts", "-e", "dev").stdout == "no artifacts\n"
 
 
+@pytest.mark.slow
 def test_state_is_read_as_of_a_commit(world: World) -> None:
     world.pair().initialise()
     world.nyl("reconcile", "-e", "dev")
@@ -103,6 +108,7 @@ def test_kinds_need_no_project(world: World) -> None:
     assert ("units.gitops.nyl/v1", "Command") in [(each["apiVersion"], each["kind"]) for each in kinds]
 
 
+@pytest.mark.slow
 def test_reading_needs_no_identity(known: World) -> None:
     no_identity = {"GIT_CONFIG_GLOBAL": "/dev/null", "EMAIL": ""}
     for command in (["status"], ["plan", "-e", "dev"], ["get", "units"], ["history", "-e", "dev"]):

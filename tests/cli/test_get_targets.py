@@ -1,5 +1,7 @@
 """`nyl get targets`: what a project renders, and where to."""
 
+import pytest
+
 from tests.support.kubernetes.project import CLUSTER, GROUP, PROJECT, TARGET
 from tests.support.worlds.world import World
 
@@ -58,6 +60,7 @@ def test_validate_names_both_targets_that_overlap(world: World) -> None:
     assert "DeploymentTarget prod (target.yaml:1)" in " ".join(ended.stderr.split())
 
 
+@pytest.mark.slow
 def test_the_schemas_of_kubernetes_resources_are_printed(world: World) -> None:
     for kind in (
         "Cluster",

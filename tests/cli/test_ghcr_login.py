@@ -27,6 +27,7 @@ def can_push(world):
     return "packages: write" in (world.root / ".github/workflows/nyl-deploy.yml").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spec", "expected"),
     [
@@ -42,6 +43,7 @@ def test_only_an_image_that_needs_the_jobs_token_gets_it(world, spec, expected):
     assert world.report("update", "github", "--check").json["diagnostics"] == []
 
 
+@pytest.mark.slow
 def test_the_fix_for_an_image_that_is_added_later_enables_its_push(world):
     world.environment().nyl(*INIT)
     [warning] = declare(world).report("validate").json["diagnostics"]

@@ -40,6 +40,7 @@ def check(world: World, server: GitHubServer) -> Check:
     return run
 
 
+@pytest.mark.slow
 def test_the_recommended_settings_pass_with_rulesets_or_classic_protection(check: Check) -> None:
     assert check({}, 0).stdout == "Production environments: production.\nacme/shop: no problems found.\n"
     classic = {
@@ -51,6 +52,7 @@ def test_the_recommended_settings_pass_with_rulesets_or_classic_protection(check
     assert check(classic, 0, "-o", "json").json["diagnostics"] == []
 
 
+@pytest.mark.slow
 def test_the_preview_environment_must_run_unattended(world: World, check: Check) -> None:
     world.write("nyl.toml", '[github.preview]\nsecrets = ["KEY"]').write(".github/workflows/nyl-preview.yml", "")
     assert "environment preview does not exist" in check({}, 0).stderr
@@ -62,6 +64,7 @@ def test_the_preview_environment_must_run_unattended(world: World, check: Check)
     check({}, 0)
 
 
+@pytest.mark.slow
 def test_each_problem_is_reported(check: Check) -> None:
     patterns = {"total_count": 1, "branch_policies": [{"name": "main", "type": "tag"}]}
     changed = {
@@ -81,6 +84,7 @@ def test_each_problem_is_reported(check: Check) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_release_branch_must_deploy_its_environment_and_require_the_plan(world: World, check: Check) -> None:
     world.environment("production", source={"revision": "release"}, protectedRefs=["release"])
     for path, content in render_workflows(GitHubSettings(), Usage(release_branches=("release",))).items():
@@ -96,6 +100,7 @@ def test_a_release_branch_must_deploy_its_environment_and_require_the_plan(world
     check({"environments/Production/deployment-branch-policies": patterns, "rules/branches/release": required}, 0)
 
 
+@pytest.mark.slow
 def test_unprotected_and_missing_environments_are_reported(world: World, check: Check) -> None:
     world.environment("prod-eu")
     branches = ("nyl/prod-eu/desired", "nyl/prod-eu/observed")
@@ -106,6 +111,7 @@ def test_unprotected_and_missing_environments_are_reported(world: World, check: 
         assert expected in text
 
 
+@pytest.mark.slow
 def test_unreadable_settings_are_neither_fine_nor_problems(check: Check) -> None:
     hidden = {
         "environments": read_only(),
@@ -120,6 +126,7 @@ def test_unreadable_settings_are_neither_fine_nor_problems(check: Check) -> None
     assert "`Administration`" in result.stderr
 
 
+@pytest.mark.slow
 def test_each_cause_of_rejected_pushes_is_reported_once_with_its_place(check: Check) -> None:
     source = {"ruleset_id": 9, "ruleset_source_type": "Organization", "ruleset_source": "acme"}
     inherited = [{"type": name, **source} for name in ("required_signatures", "update")]
@@ -140,12 +147,14 @@ def test_a_private_repository_on_the_free_plan_has_one_problem(check: Check) -> 
     assert problem["fix"].startswith("upgrade to GitHub Pro or Team")
 
 
+@pytest.mark.slow
 def test_workflows_for_a_renamed_default_branch_are_reported(world: World, check: Check) -> None:
     world.git("symbolic-ref", "refs/remotes/origin/HEAD", "refs/remotes/origin/master")
     world.nyl("init", "--github", "--action", "acme/nyl@v1")
     assert "The workflows run for master, but the default branch is main." in check({}, 2).stderr
 
 
+@pytest.mark.slow
 def test_a_deploy_key_must_be_on_the_bypass_list(world: World, check: Check) -> None:
     world.write("nyl.toml", '[github]\ndeploy_key = "KEY"\n')
     ruleset = {"id": 5, "name": "state", "source": "acme/shop", "enforcement": "active"}
@@ -154,6 +163,7 @@ def test_a_deploy_key_must_be_on_the_bypass_list(world: World, check: Check) -> 
     check({"rulesets/5": ruleset | {"bypass_actors": [{"actor_type": "DeployKey"}]}}, 0)
 
 
+@pytest.mark.slow
 def test_a_remote_on_another_host_needs_the_repository_option(world: World, check: Check, server: GitHubServer) -> None:
     world.git("config", "remote.origin.url", "git@example.invalid:acme/shop.git")
     assert "--repository" in check({}, 1).stderr

@@ -12,6 +12,7 @@ from tests.support.worlds.world import World
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.slow
 def test_the_commands_report_where_the_hook_is_and_what_it_runs_first(world: World) -> None:
     hook = world.root / ".git" / "hooks" / "pre-push"
     hook.parent.mkdir(exist_ok=True)
@@ -25,6 +26,7 @@ def test_the_commands_report_where_the_hook_is_and_what_it_runs_first(world: Wor
     assert hook.read_text() == "#!/bin/sh\n"
 
 
+@pytest.mark.slow
 def test_a_rejection_is_a_report_too(world: World) -> None:
     world.git("config", "core.hooksPath", "/dev/null")
     assert world.report("hooks", "install", exits=1).codes == {"NYL-HOOK-REFUSED"}
@@ -38,6 +40,7 @@ def test_outside_a_repository_nothing_can_be_installed(world: World) -> None:
     assert world.report("hooks", "install", cwd=world.tmp, exits=1).codes == {"NYL-PROJECT-MISSING"}
 
 
+@pytest.mark.slow
 def test_a_new_project_gets_the_hook_on_request(world: World) -> None:
     new = world.tmp / "new"
     details = world.report("init", "--hooks", str(new)).json["details"]
@@ -58,6 +61,7 @@ def test_the_commands_that_programs_call_are_not_listed(world: World) -> None:
     assert "pre-push" not in world.nyl("hooks", "pre-pull", exits=1).stderr
 
 
+@pytest.mark.slow
 def test_every_project_of_the_working_tree_is_validated(world: World) -> None:
     world.nyl("init", str(world.root / "one"))
     assert world.nyl("hooks", "validate", cwd=world.root).stdout.count("valid: 1 environment") == 2
@@ -78,6 +82,7 @@ def offered(world: World) -> World:
     return world
 
 
+@pytest.mark.slow
 def test_the_pre_commit_framework_runs_both_hooks(offered: World) -> None:
     manifest = [sys.executable, "-m", "pre_commit", "validate-manifest", str(ROOT / ".pre-commit-hooks.yaml")]
     subprocess.run(manifest, cwd=offered.root, env=offered.environ, check=True)

@@ -24,6 +24,7 @@ def placed(world: World, *arguments: str, **options: Any) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slow
 def test_a_new_repository_gets_the_workflows_that_it_uses(world: World) -> None:
     new = world.tmp / "new"
     world.environ |= {"GIT_CONFIG_COUNT": "1", "GIT_CONFIG_KEY_0": "init.defaultBranch", "GIT_CONFIG_VALUE_0": "main"}
@@ -32,6 +33,7 @@ def test_a_new_repository_gets_the_workflows_that_it_uses(world: World) -> None:
     assert world.report("validate", cwd=new).json["environmentOrder"] == ["dev"]
 
 
+@pytest.mark.slow
 def test_a_project_that_is_there_keeps_everything_and_gets_what_is_missing(world: World) -> None:
     mine = world.write(".github/workflows/nyl-plan.yml", "mine\n").pair().project / PATHS[3]
     assert placed(world, "--hooks") == {"branch": "main", "written": [*PATHS[:3], *PATHS[4:]], "left": [PATHS[3]]}
@@ -41,6 +43,7 @@ def test_a_project_that_is_there_keeps_everything_and_gets_what_is_missing(world
     assert "Skipped existing workflows" in world.nyl("init", "--github").stdout
 
 
+@pytest.mark.slow
 def test_the_workflows_name_the_default_branch_and_the_projects_directory(tmp_path: Path) -> None:
     world = World(tmp_path, folder="infra/shop")
     world.environment().commit(branch="trunk")
@@ -52,6 +55,7 @@ def test_the_workflows_name_the_default_branch_and_the_projects_directory(tmp_pa
     assert document[True]["pull_request"]["branches"] == ["trunk"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("branch", ["main", "master"])
 def test_a_branch_of_work_is_not_treated_as_the_default_one(world: World, branch: str) -> None:
     world.environment().commit(push=False)
@@ -60,6 +64,7 @@ def test_a_branch_of_work_is_not_treated_as_the_default_one(world: World, branch
     assert placed(world)["branch"] == branch
 
 
+@pytest.mark.slow
 def test_a_conflicting_file_is_reported_and_the_project_is_kept(world: World) -> None:
     world.write(".github", "a file\n").environment()
     report = world.report("init", "--github", "--hooks", exits=1)
@@ -68,6 +73,7 @@ def test_a_conflicting_file_is_reported_and_the_project_is_kept(world: World) ->
     assert (world.root / ".github").read_text() == "a file\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [".github", ".github/workflows", ".github/actions", ".git/hooks"])
 def test_workflows_and_hooks_are_not_written_through_symlinks(world: World, name: str) -> None:
     link, outside = world.environment().root / name, world.tmp / "outside"
@@ -80,6 +86,7 @@ def test_workflows_and_hooks_are_not_written_through_symlinks(world: World, name
     assert list(outside.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_the_next_steps_of_init_commit_the_workflows_too(world: World) -> None:
     reported = world.nyl("init", "--github", "sub", cwd=world.root).stdout
     steps = [line.strip() for line in reported.partition("Next:\n")[2].splitlines()]
@@ -88,6 +95,7 @@ def test_the_next_steps_of_init_commit_the_workflows_too(world: World) -> None:
     assert ".github/workflows/nyl-plan.yml" in world.git("ls-files").splitlines()
 
 
+@pytest.mark.slow
 def test_an_explicit_action_is_used_and_no_local_action_is_written(world: World) -> None:
     placed(world.environment(), "--action", "acme/nyl@release/1.0")
     assert all("uses: acme/nyl@release/1.0\n" in (world.root / path).read_text() for path in PATHS[1:-1])
@@ -128,6 +136,7 @@ def test_an_unrelated_local_action_is_neither_used_nor_overwritten(world: World)
     assert not (world.root / ".github/workflows").exists()
 
 
+@pytest.mark.slow
 def test_validate_warns_about_the_third_party_action_until_it_is_replaced(tmp_path: Path) -> None:
     world, old = World(tmp_path, folder="infra").pair(), "nyl-dev/nyl@v0.1.0"
     placed(world, "--action", old)
@@ -141,6 +150,7 @@ def test_validate_warns_about_the_third_party_action_until_it_is_replaced(tmp_pa
     assert world.report("validate", "--at", "HEAD").codes == {"NYL-WORKFLOW-ACTION"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_remote", [False, True])
 def test_a_kubernetes_project_can_be_published_at_once(world: World, has_remote: bool) -> None:
     new = world.tmp / "new"

@@ -3,6 +3,8 @@
 from datetime import timedelta
 from typing import Any
 
+import pytest
+
 from nyl.core.clock import Instant
 from tests.support.faults.gates import Gate, killed_run
 from tests.support.worlds.declarations import from_unit
@@ -25,6 +27,7 @@ def shown(world: World) -> dict[str, Any]:
     return details
 
 
+@pytest.mark.slow
 def test_a_free_lease_is_shown_as_free(known: World) -> None:
     before = known.refs()
     assert known.nyl("lease", "show", "-e", "dev").stdout == "no active lease on dev\n"
@@ -32,6 +35,7 @@ def test_a_free_lease_is_shown_as_free(known: World) -> None:
     assert known.refs() == before
 
 
+@pytest.mark.slow
 def test_breaking_names_the_run_and_warns_that_it_may_be_alive(world: World) -> None:
     run = dead_run(world)
     ended = world.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
@@ -42,6 +46,7 @@ def test_breaking_names_the_run_and_warns_that_it_may_be_alive(world: World) -> 
     assert "units it was executing become uncertain at the next run" in ended.stderr
 
 
+@pytest.mark.slow
 def test_the_holder_its_run_and_the_break_are_shown(world: World) -> None:
     run = dead_run(world)
     before = shown(world)
@@ -58,6 +63,7 @@ def test_the_holder_its_run_and_the_break_are_shown(world: World) -> None:
     assert "runner was killed" in world.nyl("lease", "show", "-e", "dev").stdout
 
 
+@pytest.mark.slow
 def test_the_lease_of_an_environment_that_is_not_declared_any_more_is_shown_and_broken(world: World) -> None:
     run = dead_run(world, state={"coordinationRefPrefix": "refs/locks"})
     before = world.refs()

@@ -57,6 +57,7 @@ def test_an_interrupt_during_startup_leaves_no_half_loaded_library() -> None:
     assert {name for name in loaded if name.startswith(("nyl.", "click"))} == {"nyl._moved", "nyl.cli", "nyl.cli.main"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("second", ["SIGINT", "SIGTERM"])
 def test_a_second_signal_does_not_change_how_the_first_is_reported(tmp_path: Path, second: str) -> None:
     (tmp_path / "sitecustomize.py").write_text(
@@ -82,6 +83,7 @@ def test_a_signal_after_a_command_changes_nothing_of_how_it_ended(tmp_path: Path
     assert (ended.returncode, ended.stderr) == (0, "")
 
 
+@pytest.mark.slow
 def test_version_and_help_import_nothing_heavy(tmp_path: Path) -> None:
     for option in ("--version", "--help"):
         ended = subprocess.run(
@@ -106,6 +108,7 @@ def test_version_and_help_import_nothing_heavy(tmp_path: Path) -> None:
         assert not imported & heavy
 
 
+@pytest.mark.slow
 def test_every_command_has_a_help_that_matches_its_line_in_the_list(tmp_path: Path) -> None:
     listed = warm("--help", cwd=tmp_path).stdout
     assert "\nDeploy:\n  plan " in listed
@@ -187,12 +190,14 @@ def test_a_wrong_command_line_is_reported_in_the_files_that_it_names(tmp_path: P
     assert (document["kind"], document["diagnostics"][0]["code"]) == ("PlanReport", "NYL-USAGE")
 
 
+@pytest.mark.slow
 def test_running_outside_a_project_has_a_dedicated_error_code(tmp_path: Path) -> None:
     ended = nyl("status", "-o", "json", cwd=tmp_path)
     assert ended.returncode == 1
     assert json.loads(ended.stdout)["diagnostics"][0]["code"] == "NYL-PROJECT-MISSING"
 
 
+@pytest.mark.slow
 def test_a_missing_git_is_reported_in_one_sentence(tmp_path: Path) -> None:
     ended = nyl("status", cwd=tmp_path, PATH=str(tmp_path))
     assert ended.returncode == 1
@@ -200,6 +205,7 @@ def test_a_missing_git_is_reported_in_one_sentence(tmp_path: Path) -> None:
     assert ".." not in ended.stderr
 
 
+@pytest.mark.slow
 def test_a_working_directory_that_is_deleted_is_not_a_crash(tmp_path: Path) -> None:
     ended = shell('mkdir gone && cd gone && rmdir "$PWD" && nyl status', tmp_path)
     assert ended.returncode == 1
@@ -211,6 +217,7 @@ def test_a_closed_pipe_is_silent(tmp_path: Path) -> None:
     assert ended.stderr == "0\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed", [">&-", "2>&-", "<&- >&- 2>&-"])
 def test_closed_streams_do_not_cause_a_crash(tmp_path: Path, closed: str) -> None:
     ended = shell(f"nyl schema Environment {closed}; echo $?", tmp_path)
@@ -218,6 +225,7 @@ def test_closed_streams_do_not_cause_a_crash(tmp_path: Path, closed: str) -> Non
     assert "Traceback" not in ended.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.linux
 def test_a_full_disk_behind_stdout_is_an_error(tmp_path: Path) -> None:
     ended = shell("nyl schema Environment > /dev/full", tmp_path)
@@ -226,12 +234,14 @@ def test_a_full_disk_behind_stdout_is_an_error(tmp_path: Path) -> None:
     assert "Exception ignored" not in ended.stderr
 
 
+@pytest.mark.slow
 def test_a_small_character_set_spoils_nothing(tmp_path: Path) -> None:
     ended = nyl("plan", "-e", "dév", "--nö", cwd=tmp_path, PYTHONIOENCODING="ascii", LC_ALL="C", PYTHONUTF8="0")
     assert ended.returncode == 1
     assert "NYL-USAGE" in ended.stderr
 
 
+@pytest.mark.slow
 def test_a_bug_is_reported_with_a_file_that_holds_the_traceback(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("import sys\nsys.modules['nyl.engine.commands.status'] = None\n")
     ended = nyl("status", cwd=tmp_path, PYTHONPATH=str(tmp_path), TMPDIR=str(tmp_path))

@@ -60,6 +60,7 @@ _DECLARATIONS = [
 ]
 
 
+@pytest.mark.slow
 def test_following_the_fix_corrects_a_declaration(world: World) -> None:
     def declare(index: int, field: str) -> None:
         api, kind, spec = _DECLARATIONS[index][0]
@@ -185,6 +186,7 @@ def test_a_missing_project_is_reported_before_the_missing_environment(world: Wor
     assert "nyl init" in lines[2]
 
 
+@pytest.mark.slow
 def test_a_remote_without_a_default_branch_suggests_protected_refs(world: World) -> None:
     world.environment().unit("db").initialise()
     world.git("symbolic-ref", "HEAD", "refs/heads/master", cwd=world.origin)
@@ -220,6 +222,7 @@ def test_the_step_for_a_recorded_lock_has_a_typed_command() -> None:
     assert unlock == CommandLine("force-unlock", "dev", (("unit", "db"),), "'a b'")
 
 
+@pytest.mark.slow
 def test_following_the_fixes_makes_a_failing_command_succeed(world: World) -> None:
     env = {"secrets": {"KEY": "api-key"}, "passthrough": ["REGION"]}
     unit = {"env": env, "outputs": {"url": {"type": "string"}}, "idempotent": True, "plan": "true"}
@@ -232,6 +235,7 @@ def test_following_the_fixes_makes_a_failing_command_succeed(world: World) -> No
     world.nyl("reconcile", environ=environ)
 
 
+@pytest.mark.slow
 def test_a_requested_teardown_is_not_answered_with_restoring_the_unit(world: World) -> None:
     world.environment().unit("cache", teardown="false").initialise().nyl("reconcile")
     world.remove("units/cache.yaml").commit()

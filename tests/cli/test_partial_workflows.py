@@ -17,6 +17,7 @@ def workflows(world):
     return {path.stem for path in (world.root / ".github/workflows").iterdir()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", ["", "[github]\nseparate_plans = true"])
 def test_plan_only_workflows_stay_as_they_are_until_init_adds_deployments(world, settings):
     world.write("nyl.toml", settings).environment().unit("a", verify=["true"])
@@ -34,6 +35,7 @@ def test_plan_only_workflows_stay_as_they_are_until_init_adds_deployments(world,
     assert "deploy pushes to main" in world.nyl("init", "--github", "--plan-only").stdout
 
 
+@pytest.mark.slow
 def test_adding_deployments_keeps_an_edited_plan_workflow(world):
     world.environment().nyl("init", "--github", "--plan-only", *HOSTED)
     edited = (world.root / PLAN).read_text() + "# mine\n"
@@ -46,6 +48,7 @@ def test_plan_only_requires_github(world):
     assert "--plan-only requires --github" in world.nyl("init", "--plan-only", exits=1).stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kept", [(), ("nyl-plan",), ("nyl-plan", "nyl-operate")])
 def test_an_update_does_not_restore_deleted_deployments(world, kept):
     world.environment().unit("a", verify=["true"]).nyl("init", "--github", *HOSTED)
@@ -60,6 +63,7 @@ def test_an_update_does_not_restore_deleted_deployments(world, kept):
     assert workflows(world) == complete
 
 
+@pytest.mark.slow
 def test_an_update_writes_all_workflows_only_if_none_uses_the_action(world):
     world.environment().write(".github/workflows/own.yml", "jobs: {plan: {steps: [{uses: acme/nyl@v1}]}}")
     assert world.report("update", "github").json["details"]["changes"] == []
@@ -68,12 +72,14 @@ def test_an_update_writes_all_workflows_only_if_none_uses_the_action(world):
     assert "nyl-reconcile" in workflows(world)
 
 
+@pytest.mark.slow
 def test_an_update_reports_the_local_action_that_a_custom_workflow_keeps_using(world):
     workflow = "jobs:\n  plan:\n    steps:\n    - uses: ./.github/actions/nyl\n"
     world.environment().write(".github/workflows/own.yml", workflow)
     assert "use the action ./.github/actions/nyl." in world.nyl("update", "github", *HOSTED).stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["plan", "reconcile"])
 def test_an_update_suggests_deployments_unless_a_custom_workflow_deploys(world, command):
     step = {"uses": "acme/nyl@v1", "with": {"command": command}}
@@ -82,6 +88,7 @@ def test_an_update_suggests_deployments_unless_a_custom_workflow_deploys(world, 
     assert workflows(world) == {"own"}
 
 
+@pytest.mark.slow
 def test_a_workflow_that_calls_a_deleted_one_is_reported_and_not_updated(world):
     world.environment().nyl("init", "--github", *HOSTED)
     world.remove(".github/workflows/nyl-reconcile.yml").remove(".github/workflows/nyl-deploy.yml")
@@ -90,6 +97,7 @@ def test_a_workflow_that_calls_a_deleted_one_is_reported_and_not_updated(world):
     assert "nyl-approve" not in updated.stdout
 
 
+@pytest.mark.slow
 def test_an_edit_that_the_settings_repeat_needs_no_review(world):
     world.environment().nyl("init", "--github", *HOSTED)
     world.write(PLAN, (world.root / PLAN).read_text().replace("ubuntu-latest", "ubuntu-26.04"))
@@ -98,6 +106,7 @@ def test_an_edit_that_the_settings_repeat_needs_no_review(world):
     assert is_unedited((world.root / PLAN).read_bytes())
 
 
+@pytest.mark.slow
 def test_the_advice_about_the_wheel_removes_it(world):
     [advice] = re.findall("`nyl (update .*)`", world.environment().nyl("init", "--github").stdout)
     assert list(world.root.rglob("*.whl"))

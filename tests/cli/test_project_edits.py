@@ -2,12 +2,15 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.support.environment import clean_environment, nyl_executable
 from tests.support.process.processes import run_git, run_nyl
 from tests.support.worlds import pipeline
 from tests.support.worlds.world import World
 
 
+@pytest.mark.slow
 def test_a_fresh_project_plans_and_reconciles_immediately(tmp_path: Path) -> None:
     environ = clean_environment(tmp_path / "home")
 
@@ -29,6 +32,7 @@ def test_init_overwrites_nothing_and_reports_it_in_json_too(world: World) -> Non
     assert {each["code"] for each in ended.json["diagnostics"]} == {"NYL-FILE-EXISTS"}
 
 
+@pytest.mark.slow
 def test_units_and_environments_are_created_and_deleted(world: World) -> None:
     world.commit()
     world.nyl("create", "environment", "dev")
@@ -46,6 +50,7 @@ def test_a_deletion_that_would_leave_a_dangling_reference_writes_nothing(world: 
     assert (world.project / "units/database.yaml").exists()
 
 
+@pytest.mark.slow
 def test_removing_an_environment_never_suggests_another_one(world: World) -> None:
     world.environment("dev").environment("staging", source={"fromPromotion": {"path": pipeline.PATH}})
     pipeline.declare_path(world, values={}).commit()
@@ -66,6 +71,7 @@ def pinned(world: World) -> str:
     return old
 
 
+@pytest.mark.slow
 def test_source_locks_move_and_a_check_only_reports_it(world: World) -> None:
     old = pinned(world)
     ended = world.nyl("update", "source-locks", "--check", "-o", "json", exits=2)
@@ -82,12 +88,14 @@ def test_without_pins_there_is_nothing_to_move(world: World) -> None:
     assert world.nyl("update", "source-locks").stdout == "no commit is pinned\n"
 
 
+@pytest.mark.slow
 def test_schemas_are_printed_for_resources_and_reports(world: World) -> None:
     for kind in ("Environment", "Command", "PlanReport"):
         assert json.loads(world.nyl("schema", kind).stdout)["title"] == kind
     assert "NYL-KIND-UNKNOWN" in world.nyl("schema", "Enviroment", exits=1).stderr
 
 
+@pytest.mark.slow
 def test_a_new_environment_copies_only_the_values_that_all_others_agree_on(world: World) -> None:
     world.unit("database", arguments=["{{ values.database }}", "{{ values.region }}"])
     for name in ("production", "staging"):
@@ -109,6 +117,7 @@ def test_a_new_environment_does_not_select_the_units_of_another(world: World) ->
     assert "app: shop\n      stage: demo\n" in (world.project / "environments/demo.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_a_deleted_environment_with_units_stays_visible(world: World) -> None:
     pair = world.pair().environment("other").initialise("dev", "other")
     pair.reconcile("-e", "dev")

@@ -1,6 +1,9 @@
+import pytest
+
 from tests.support.worlds.world import World
 
 
+@pytest.mark.slow
 def test_retry_clears_all_units_in_one_commit_or_none(world: World) -> None:
     world.environment().unit("good")
     for name in ("a", "b"):

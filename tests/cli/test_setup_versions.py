@@ -19,6 +19,7 @@ def installed(world: World) -> list[str]:
     return [step["with"]["terraform_version"] for step in steps if "with" in step]
 
 
+@pytest.mark.slow
 def test_every_required_version_is_installed_and_the_default_comes_last(world: World) -> None:
     world.environment(values={"terraform": "1.15.5"}).environment("prod", values={"terraform": "1.9.8"})
     declare(world, "a", version="{{ values.terraform }}")
@@ -35,6 +36,7 @@ def test_every_required_version_is_installed_and_the_default_comes_last(world: W
         assert warning["message"] == f"Unit b requires Terraform 1.6.0, which {SETUP_ACTION} does not install."
 
 
+@pytest.mark.slow
 def test_a_version_file_next_to_a_module_is_installed_and_checked(world: World) -> None:
     declare(world.environment(), "a").write("a/.terraform-version", "v1.5.7\n")
     world.nyl("init", "--github", "--action", "acme/nyl@v1")
@@ -66,6 +68,7 @@ def test_a_version_is_lacking_only_if_the_action_evidently_installs_others(actio
     assert lacks_version(action, "tofu_version", "1.9.1") == is_lacking
 
 
+@pytest.mark.slow
 def test_a_tool_that_a_later_unit_needs_is_reported_until_the_setup_action_installs_it(world: World) -> None:
     world.environment().nyl("init", "--github", "--action", "acme/nyl@v1")
     world.write("nyl.toml", '[secrets]\nprovider = "sops"\nfile = "secrets.json"\n')

@@ -1,5 +1,7 @@
 import json
 
+import pytest
+
 from tests.support.worlds.world import World
 
 
@@ -18,12 +20,14 @@ def test_init_prints_what_it_made(world: World) -> None:
     assert lines[:2] == ["state-init dev: done", f"  desired: {world.state('desired')}"]
 
 
+@pytest.mark.slow
 def test_init_rejects_a_second_time(known: World) -> None:
     rejected = known.nyl("state", "init", "-e", "dev", exits=1).stderr
     assert "error NYL-STATE-EXISTS" in rejected
     assert "if the state belongs to another project" in rejected
 
 
+@pytest.mark.slow
 def test_init_of_several_environments_skips_initialized_ones_and_continues_after_errors(world: World) -> None:
     for name in ("dev", "gone", "prod", "qa"):
         world.environment(name, {"tier": name})
@@ -43,6 +47,7 @@ def test_init_of_several_environments_skips_initialized_ones_and_continues_after
     assert before.items() <= world.state_refs().items()
 
 
+@pytest.mark.slow
 def test_status_calls_only_new_environments_not_initialized(world: World) -> None:
     for name in ("gone", "shared"):
         world.environment(name, state={"desiredRef": "state", "observedRef": "state", "path": name})
@@ -55,6 +60,7 @@ def test_status_calls_only_new_environments_not_initialized(world: World) -> Non
     assert "fix: if nyl has deployed gone before, restore" in ended.stderr
 
 
+@pytest.mark.slow
 def test_init_takes_an_author(world: World) -> None:
     world.pair().commit()
     no_identity = {"GIT_CONFIG_GLOBAL": "/dev/null"}

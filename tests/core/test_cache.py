@@ -85,6 +85,7 @@ def test_a_partly_restored_copy_returns_no_wrong_value(path: Path, name: str, fi
     assert restored.get_many("ns", values).items() <= values.items()
 
 
+@pytest.mark.slow
 def test_a_locked_file_is_a_miss_for_writers_only(path: Path) -> None:
     Cache(path).put_many("ns", {"a": b"1"})
     holder = sqlite3.connect(path, isolation_level=None)

@@ -17,6 +17,7 @@ _DATA = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_DATA)
 def test_every_value_is_as_rfc_8785_has_it(value: Any) -> None:
     assert canonical_json(value) == rfc8785.dumps(value)

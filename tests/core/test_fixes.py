@@ -5,7 +5,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from nyl.cli.shared.output import LOCAL_COMMANDS
+
+pytestmark = pytest.mark.slow
 
 NYL = Path(__file__).parents[2] / "nyl"
 WITH_WORKFLOW = {"promote"}

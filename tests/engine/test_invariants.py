@@ -83,6 +83,7 @@ def succeed() -> Run:
     return dict.fromkeys(NAMES)
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), declarations(), RUNS, RUNS, SOME)
 def test_no_unit_runs_on_a_producer_that_is_not_current(
@@ -94,6 +95,7 @@ def test_no_unit_runs_on_a_producer_that_is_not_current(
     go(estate.declare(*second), two, concurrency=3)
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), declarations(), RUNS, RUNS, SOME)
 def test_the_desired_document_of_a_held_unit_never_changes(
@@ -121,6 +123,7 @@ def unsettled(estate: Estate) -> set[str]:
     return {name for name, each in estate.state.observed.items() if each.repair is not None}
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), declarations(), RUNS, RUNS, SOME)
 def test_a_repaired_unit_never_runs_without_a_reviewed_change_and_stays_repaired(
@@ -133,6 +136,7 @@ def test_a_repaired_unit_never_runs_without_a_reviewed_change_and_stays_repaired
     assert unsettled(estate) == waiting
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS, RUNS, SOME)
 def test_only_an_execution_that_completes_settles_a_repair(
@@ -145,6 +149,7 @@ def test_only_an_execution_that_completes_settles_a_repair(
     assert unsettled(estate) == waiting - completed
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS, st.integers(0, 6), st.sampled_from(NAMES))
 def test_a_unit_does_not_start_after_a_hold_was_sent(
@@ -156,6 +161,7 @@ def test_a_unit_does_not_start_after_a_hold_was_sent(
     assert name not in late or name not in estate.ran
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS)
 def test_a_repeated_run_executes_nothing_and_writes_nothing(units: list[RenderedUnit], outcomes: Run) -> None:
@@ -164,6 +170,7 @@ def test_a_repeated_run_executes_nothing_and_writes_nothing(units: list[Rendered
     assert (estate.ran, estate.written.empty) == ([], True)
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS)
 def test_a_run_that_executes_nothing_writes_nothing_whatever_waits(units: list[RenderedUnit], outcomes: Run) -> None:
@@ -173,6 +180,7 @@ def test_a_run_that_executes_nothing_writes_nothing_whatever_waits(units: list[R
     assert (estate.ran, estate.written.empty) == ([], True)
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), declarations(), RUNS, RUNS)
 def test_a_transition_contains_only_documents_of_units_that_ran_or_changed(
@@ -190,6 +198,7 @@ def test_a_transition_contains_only_documents_of_units_that_ran_or_changed(
     assert all(written.desired[name].execution_key == before.desired[name].execution_key for name in neutral)
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS, st.integers(1, 6))
 def test_executions_and_results_do_not_depend_on_concurrency(
@@ -210,6 +219,7 @@ def test_named_units_and_nothing_else_run(units: list[RenderedUnit], outcomes: R
     assert estate.written.desired.keys() | estate.written.observed.keys() <= named
 
 
+@pytest.mark.slow
 @FEW
 @given(declarations(), RUNS)
 def test_every_unit_has_exactly_one_verdict_and_matches_its_documents(units: list[RenderedUnit], outcomes: Run) -> None:

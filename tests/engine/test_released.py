@@ -83,6 +83,7 @@ def test_the_options_to_reapply_an_unsafe_unit_approve_it():
     assert reapply_options("db", unsafe=True) == "--unit db --reapply --reason <text> --approve db"
 
 
+@pytest.mark.slow
 def test_driver_plans_run_outside_a_job(world):
     run_driver_plans = released("nyl.engine.run.driver_plans", "run_driver_plans")
     where = workspace(initialised(world.environment("dev")))
@@ -141,6 +142,7 @@ def test_the_plan_of_a_push_is_printed(world, capfd):
     assert "db" in capfd.readouterr().err
 
 
+@pytest.mark.slow
 def test_each_change_is_planned_with_an_open_executor(world):
     plan_in_slots = released("nyl.engine.run.driver_plans", "plan_in_slots")
     initialised(world.environment("dev").unit("db", plan=["echo", "create db"]))
@@ -154,6 +156,7 @@ def test_each_change_is_planned_with_an_open_executor(world):
     assert "create db" in outcomes["db"].text
 
 
+@pytest.mark.slow
 def test_a_reconcile_takes_its_selection_and_approvals_as_separate_arguments(world):
     reconcile_run = released("nyl.engine.commands.reconcile", "ReconcileRun")
     initialised(world.environment("dev").unit("db", approval="manual").unit("web"))
@@ -167,6 +170,7 @@ def test_a_reconcile_takes_its_selection_and_approvals_as_separate_arguments(wor
     assert world.ran() == ["db"]
 
 
+@pytest.mark.slow
 def test_a_comment_is_created_only_with_create_and_otherwise_updated(tmp_path):
     comment = released("nyl.cli.action.commenting", "comment")
     inputs = ActionInputs(Operation.PLAN, token=TOKEN)

@@ -45,6 +45,7 @@ def shallow_remote(scene, server, *options):
     return Remote(scene.open(scene.folder / "ci"), "origin")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--filter=blob:none",)])
 def test_comparing_commits_fetches_no_files_and_does_not_change_the_clone(scene, server, commits, options):
     remote = shallow_remote(scene, server, *options)
@@ -62,6 +63,7 @@ def test_comparing_commits_fetches_no_files_and_does_not_change_the_clone(scene,
     clone.checked("fsck")
 
 
+@pytest.mark.slow
 def test_the_result_is_known_offline_afterwards(scene, server, commits):
     remote = shallow_remote(scene, server)
     assert search_history(remote, commits[0], [commits[39]])
@@ -70,11 +72,13 @@ def test_the_result_is_known_offline_afterwards(scene, server, commits):
     assert precedes(clone, EmbeddedRemote(clone), commits[3], commits[20], ()) is True
 
 
+@pytest.mark.slow
 def test_a_missing_commit_is_not_ruled_out_offline(scene, server, commits):
     clone = shallow_remote(scene, server).repository
     assert precedes(clone, EmbeddedRemote(clone), commits[0], commits[39], ()) is None
 
 
+@pytest.mark.slow
 def test_only_the_files_of_a_merge_base_are_fetched(scene, server, commits):
     remote = shallow_remote(scene, server)
     assert fetch_merge_base(remote, commits[39], commits[40]) == commits[5]
@@ -82,6 +86,7 @@ def test_only_the_files_of_a_merge_base_are_fetched(scene, server, commits):
     assert server.bytes_sent() < 2 * FILE_SIZE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setting", ["uploadpack.allowFilter=false", "uploadpackfilter.tree.allow=false", "protocol.version=0"]
 )
@@ -96,6 +101,7 @@ def test_a_limited_server_still_works(scene, server, commits, setting):
     remote.repository.checked("fsck")
 
 
+@pytest.mark.slow
 def test_a_missing_commit_fetches_no_branches(scene, server, commits):
     remote = shallow_remote(scene, server)
     assert not fetch_commit(remote.repository, remote, MISSING)

@@ -48,6 +48,7 @@ def test_known_tips_save_the_round_trip(scene: Scene) -> None:
     assert scene.calls.commands == []
 
 
+@pytest.mark.slow
 def test_a_shallow_clone_deepens_before_it_returns_false(scene: Scene) -> None:
     _grow(scene, 5)
     shallow = scene.open(scene.clone("shallow", "--depth=1"))
@@ -65,6 +66,7 @@ def test_a_shallow_clone_resolves_the_tip_without_deepening(scene: Scene) -> Non
     assert shallow.is_shallow
 
 
+@pytest.mark.slow
 def test_a_commit_off_the_branch_is_not_reachable_in_a_shallow_clone(scene: Scene) -> None:
     _grow(scene, 3)
     scene.git("checkout", "-q", "-b", "side", scene.first)
@@ -99,6 +101,7 @@ def test_an_unknown_commit_cannot_be_fetched(scene: Scene) -> None:
     assert not fetch_commit(repository, EmbeddedRemote(repository), "1" * 40)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--depth=1", "--no-single-branch"]], ids=["complete", "shallow"])
 def test_of_two_commits_either_or_neither_is_the_older_one(scene: Scene, options: list[str]) -> None:
     tip = _grow(scene, 3)
@@ -113,6 +116,7 @@ def test_of_two_commits_either_or_neither_is_the_older_one(scene: Scene, options
         assert precedes(repository, remote, *pair, [_MAIN]) is older
 
 
+@pytest.mark.slow
 def test_an_older_commit_fetches_only_the_history_that_reaches_it(scene: Scene) -> None:
     specs = [CommitSpec(b"Change", ME, 1, (Earlier(number - 1) if number else scene.first,)) for number in range(120)]
     *_, recorded, _, tip = CommitWriter(scene.open()).write(specs)
@@ -122,6 +126,7 @@ def test_an_older_commit_fetches_only_the_history_that_reaches_it(scene: Scene) 
     assert shallow.resolve(scene.first) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_shallow_results_match_the_full_history_despite_merges_and_wrong_clocks(scene: Scene, seed: int) -> None:
     random, specs = Random(seed), [CommitSpec(b"Start", ME, 1, (scene.first,))]

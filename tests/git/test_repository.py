@@ -123,6 +123,7 @@ def test_a_failure_names_command_exit_and_text_without_credentials(scene: Scene)
     assert "secret" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_command_that_hangs_is_stopped_with_its_children(scene: Scene) -> None:
     result = scene.open().git("-c", "alias.wait=!sleep 60", "wait", timeout=0.3)
     assert result.code != 0

@@ -46,6 +46,7 @@ def test_an_equal_comment_is_not_written(server: GitHubServer, github: GitHub) -
     assert server.writes == 0
 
 
+@pytest.mark.slow
 def test_a_comment_on_the_last_of_many_pages_is_found(server: GitHubServer, github: GitHub) -> None:
     for number in range(450):
         server.comment(f"Talk {number}", author="alice")

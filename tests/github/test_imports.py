@@ -1,10 +1,13 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.github.events import pull_request, variables
 from tests.support.worlds.world import World
 
 
+@pytest.mark.slow
 def test_a_plan_of_a_pull_request_imports_no_client_of_github(tmp_path: Path) -> None:
     world = World(tmp_path).environment(allowUnprotectedSource=True).unit("database").initialise()
     request = pull_request(head={"sha": world.git("rev-parse", "HEAD")})

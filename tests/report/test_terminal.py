@@ -55,6 +55,7 @@ def on_a_terminal(home: Path, awaited: str = "", **variables: str) -> str:
     return text.decode()
 
 
+@pytest.mark.slow
 def test_a_terminal_gets_a_live_view_that_it_is_left_clean_of(tmp_path: Path) -> None:
     progress = "0 of 3 done, 1 running, 2 waiting"
     text = on_a_terminal(tmp_path, progress, TERM="xterm-256color")
@@ -63,6 +64,7 @@ def test_a_terminal_gets_a_live_view_that_it_is_left_clean_of(tmp_path: Path) ->
     assert text.count("\x1b[?25l") == text.count("\x1b[?25h") == 1
 
 
+@pytest.mark.slow
 def test_ci_and_dumb_terminals_get_lines(tmp_path: Path) -> None:
     for variables in ({"TERM": "dumb"}, {"TERM": "xterm", "CI": "true"}):
         text = on_a_terminal(tmp_path, **variables)

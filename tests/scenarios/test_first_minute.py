@@ -33,6 +33,7 @@ def test_init_never_overwrites(world: World) -> None:
     assert (world.project / ".gitignore").read_text().startswith("mine\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("environment", ["dev", "production"])
 def test_the_quickstart_runs_and_then_has_nothing_to_do(world: World, environment: str) -> None:
     shutil.copytree(ROOT / "examples/quickstart", world.root, dirs_exist_ok=True)
@@ -42,6 +43,7 @@ def test_the_quickstart_runs_and_then_has_nothing_to_do(world: World, environmen
     assert set(world.reconcile("-e", environment).verdicts(environment).values()) == {"current"}
 
 
+@pytest.mark.slow
 def test_create_and_delete_edit_the_project(world: World) -> None:
     pair = world.environment().unit("database").initialise()
     pair.nyl("create", "environment", "staging")
@@ -52,17 +54,20 @@ def test_create_and_delete_edit_the_project(world: World) -> None:
     pair.report("validate")
 
 
+@pytest.mark.slow
 def test_a_unit_that_others_need_is_not_deleted(pair: World) -> None:
     pair.nyl("delete", "unit", "database", exits=1)
     assert (pair.project / "units/database.yaml").exists()
 
 
+@pytest.mark.slow
 def test_version_and_help_need_no_project(tmp_path: Path) -> None:
     environ = clean_environment(tmp_path / "home")
     for option in ("--version", "--help"):
         subprocess.run([nyl_executable(), option], cwd=tmp_path, env=environ, check=True, capture_output=True)
 
 
+@pytest.mark.slow
 def test_get_prints_values_documents_and_graphs(reconciled: World) -> None:
     assert reconciled.nyl("get", "output", "database/host", "-e", "dev").stdout.strip().strip('"') == "db-small"
     for arguments in (
@@ -79,6 +84,7 @@ def test_get_prints_values_documents_and_graphs(reconciled: World) -> None:
         assert "migrate" in shown
 
 
+@pytest.mark.slow
 def test_an_output_that_does_not_resolve_exits_1_and_stale_is_an_option(reconciled: World) -> None:
     reconciled.unit("database", writes={"host": "other"}, script="exit 1").commit()
     reconciled.reconcile(exits=3)
@@ -88,6 +94,7 @@ def test_an_output_that_does_not_resolve_exits_1_and_stale_is_an_option(reconcil
     assert "warning" in stale.stderr
 
 
+@pytest.mark.slow
 def test_state_reads_as_of_a_commit(reconciled: World) -> None:
     old = reconciled.state()
     reconciled.environment("dev", values={"size": "large"}).commit()

@@ -100,6 +100,7 @@ def test_a_version_names_its_commit_in_a_clone_without_tags(world: World, monkey
     assert resolve("main", world.root) == later
 
 
+@pytest.mark.slow
 def test_a_history_runs_the_release_instead_of_the_working_tree(tmp_path: Path):
     release = tmp_path / "release"
     (release / "nyl/cli").mkdir(parents=True)

@@ -26,6 +26,7 @@ def loaded(world: World, *arguments: str) -> set[str]:
     return {each.partition(".")[0] for each in modules(world, *arguments)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["status", "plan", "reconcile"])
 def test_a_command_without_changes_loads_no_library_that_it_does_not_use(reconciled: World, command: str) -> None:
     assert not NOT_NEEDED & loaded(reconciled, command, "-e", "dev")
@@ -42,6 +43,7 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
     }
 
 
+@pytest.mark.slow
 def test_publishing_an_unchanged_tree_loads_no_library_that_it_does_not_use(tmp_path: Path) -> None:
     world = TreeWorld(tmp_path)
     world.commit()

@@ -4,6 +4,8 @@ import json
 import random
 from collections.abc import Mapping
 
+import pytest
+
 from tests.support.json_values import random_value
 from tests.support.kubernetes.project import PROJECT, TARGET
 from tests.support.worlds.world import World
@@ -64,6 +66,7 @@ def save_as_on_windows(world: World, files: Mapping[str, str]) -> World:
     return world
 
 
+@pytest.mark.slow
 def test_units_accept_windows_files_in_an_ascii_locale(world: World) -> None:
     save_as_on_windows(world, UNIT_FILES).commit()
     world.nyl("state", "init", "-e", "dev")
@@ -79,6 +82,7 @@ def test_bundles_accept_windows_files_in_an_ascii_locale(world: World) -> None:
     assert output.count(f"  text: |\n    ü\n    {TEXT}\n") == 3
 
 
+@pytest.mark.slow
 def test_any_json_value_reaches_a_command_unchanged(world: World) -> None:
     generator = random.Random(3)
     values = [random_value(generator) for _ in range(300)]

@@ -24,11 +24,13 @@ def no_change(runner: Runner) -> list[str]:
     return commands(runner, since)
 
 
+@pytest.mark.slow
 def test_a_run_without_changes_makes_three_round_trips(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     assert [command for command in no_change(alice) if command in NETWORK] == ["push", "fetch", "push"]
 
 
+@pytest.mark.slow
 def test_processes_do_not_grow_with_the_number_of_units(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     few = no_change(world.runner("alice"))
@@ -45,6 +47,7 @@ def test_a_batch_is_one_import_and_one_push(alice: Runner) -> None:
     assert commands(alice, since) == ["fast-import", "push"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [b"", b"no database", None])
 def test_a_wrong_or_missing_cache_changes_nothing(tmp_path: Path, world: World, content: bytes | None) -> None:
     cache = tmp_path / "cache.db"

@@ -32,6 +32,7 @@ def code_of(error: pytest.ExceptionInfo[NylError]) -> Code:
     return error.value.diagnostic.code
 
 
+@pytest.mark.slow
 def test_a_state_that_ends_leaves_no_file_and_its_whole_history(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     before = world.refs()
@@ -45,6 +46,7 @@ def test_a_state_that_ends_leaves_no_file_and_its_whole_history(world: World, al
     assert code_of(caught) is Code.STATE_MISSING
 
 
+@pytest.mark.slow
 def test_other_environments_on_the_same_refs_keep_their_files(world: World) -> None:
     locations = {name: StateLocation(None, "refs/heads/state", "refs/heads/state", name) for name in ("dev", "prod")}
     dev, prod = (world.runner("alice").at(location, name).init() for name, location in locations.items())
@@ -54,6 +56,7 @@ def test_other_environments_on_the_same_refs_keep_their_files(world: World) -> N
     assert dev.store.read().desired == {}
 
 
+@pytest.mark.slow
 def test_a_state_begins_again_only_when_that_is_requested(alice: Runner) -> None:
     alice.reconcile("database")
     end(alice)
@@ -66,6 +69,7 @@ def test_a_state_begins_again_only_when_that_is_requested(alice: Runner) -> None
     assert (alice.store.read().record, alice.store.read().desired) == (record, {})
 
 
+@pytest.mark.slow
 def test_a_state_that_is_there_does_not_begin_again(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     before = world.refs()
@@ -84,6 +88,7 @@ def test_a_ref_that_is_not_a_state_is_left_unchanged(world: World) -> None:
         assert code_of(caught) is Code.STATE_EXISTS
 
 
+@pytest.mark.slow
 def test_a_marker_sends_everybody_to_where_the_state_went(alice: Runner, bob: Runner) -> None:
     alice.reconcile("database")
     record = alice.store.read().record

@@ -27,6 +27,7 @@ def test_a_run_holds_lease_and_run_ref_until_it_is_released(world: World, alice:
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_run_that_changes_nothing_writes_no_state(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     before = world.refs()
@@ -34,6 +35,7 @@ def test_a_run_that_changes_nothing_writes_no_state(world: World, alice: Runner)
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_a_transition_is_one_commit_a_ref(world: World, alice: Runner) -> None:
     before = world.refs()
     landed_by = alice.reconcile("database", "migrate", host="db")
@@ -46,6 +48,7 @@ def test_a_transition_is_one_commit_a_ref(world: World, alice: Runner) -> None:
     assert f"Nyl-Read-Desired: {before[LOCATION.desired_ref]}\n" in message
 
 
+@pytest.mark.slow
 def test_written_state_reads_back(alice: Runner, bob: Runner) -> None:
     alice.reconcile("database", host="db")
     snapshot = bob.store.read()
@@ -56,6 +59,7 @@ def test_written_state_reads_back(alice: Runner, bob: Runner) -> None:
     assert snapshot.lease is None
 
 
+@pytest.mark.slow
 def test_a_checkpoint_is_on_the_run_ref_for_others_to_read(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(Batch(starting={"database": desired("database")}))
@@ -66,6 +70,7 @@ def test_a_checkpoint_is_on_the_run_ref_for_others_to_read(alice: Runner, bob: R
     assert not ref.record.executing
 
 
+@pytest.mark.slow
 def test_executing_units_are_on_lease_and_run_ref(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     deadline = alice.clock.now() + 3 * (session.lease.deadline - alice.clock.now())
@@ -96,6 +101,7 @@ def test_state_without_a_remote_works_alike(world: World) -> None:
     assert set(refs) == STATE
 
 
+@pytest.mark.slow
 def test_repositories_with_sha_256_work_alike(tmp_path: Path) -> None:
     runner = World(tmp_path, "sha256").runner().init()
     runner.reconcile("database")
@@ -121,6 +127,7 @@ def test_state_is_not_put_into_a_branch_of_something_else(world: World) -> None:
     assert world.names() == {"refs/heads/main"}
 
 
+@pytest.mark.slow
 def test_worktree_snapshots_are_kept_only_by_the_run_ref_and_the_observed_ref(world: World, alice: Runner) -> None:
     snapshot = world.edit("refs/heads/snapshot", "main.sh", "echo")
     alice.git("fetch", "-q", str(world.origin), "refs/heads/snapshot")
@@ -134,6 +141,7 @@ def test_worktree_snapshots_are_kept_only_by_the_run_ref_and_the_observed_ref(wo
     assert snapshot not in alice.git("rev-list", world.refs()[LOCATION.desired_ref]).split()
 
 
+@pytest.mark.slow
 def test_a_landed_lease_does_not_block_and_is_cleaned_up(world: World, alice: Runner, bob: Runner) -> None:
     crashed = alice.take()
     crashed.commit(transition(crashed, "database"))

@@ -14,6 +14,7 @@ from tests.driver_package.installed import laid_out_at
 FOLDER = Path(__file__).parents[2] / "examples/driver-package"
 
 
+@pytest.mark.slow
 def test_its_own_tests_pass(tmp_path: Path) -> None:
     """In a process of its own, from its own directory and with its own settings."""
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:xdist", "-p", "no:randomly"]

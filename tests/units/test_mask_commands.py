@@ -55,6 +55,7 @@ def test_a_command_hides_its_value_and_is_not_shown(output, lines, size):
     assert shown(output, size) == lines
 
 
+@pytest.mark.slow
 def test_a_command_longer_than_a_line_is_not_shown_in_chunks():
     assert shown(b"::add-mask::" + b" " * 2 * LONGEST_LINE + b"s3cret\ns3cret", 4096) == ["***"]
 

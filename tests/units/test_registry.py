@@ -115,6 +115,7 @@ def test_every_installed_kind_is_listed_with_its_package(driver_package: Path) -
     assert ("Command", "nyl") in kinds
 
 
+@pytest.mark.slow
 def test_looking_for_groups_imports_no_driver(driver_package: Path) -> None:
     script = "import sys, nyl.units.registry as module; module.DriverRegistry().groups(); print(*sys.modules)"
 

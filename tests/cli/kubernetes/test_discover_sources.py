@@ -112,6 +112,7 @@ def test_kustomize_overrides_equal_kustomize_edit(world: World) -> None:
     assert "- '../../../plain'" in (world.root / "applications/default/plain/kustomization.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_a_directory_has_the_files_that_argo_cd_reads(world: World) -> None:
     world.write("app/a.yaml", config_map("a") + "data: {text: '{{ x }}'}\n").write("app/b.yml", config_map("b"))
     world.write("app/sub/c.yaml", config_map("c")).write("app/sub/d.yaml", config_map("d", namespace="other"))

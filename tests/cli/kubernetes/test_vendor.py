@@ -26,6 +26,7 @@ def project(world: World) -> World:
     return world.write("nyl.toml", '[vendor]\nmode = "preferred"\n')
 
 
+@pytest.mark.slow
 def test_a_project_that_needs_nothing_from_elsewhere_reports_it(project: World) -> None:
     assert project.nyl("vendor").stdout == "no remote sources to vendor\n"
     assert project.nyl("vendor", "--check").stdout == "no remote sources to vendor\n"

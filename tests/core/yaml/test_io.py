@@ -235,6 +235,7 @@ _PLAIN_DATA = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_PLAIN_DATA)
 def test_any_plain_data_reads_back(value: Any) -> None:
     written = yamlio.dump(value)

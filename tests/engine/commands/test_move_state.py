@@ -19,6 +19,7 @@ def refused(world: World, url: str, code: Code = Code.STATE_MISSING) -> str:
     return reported
 
 
+@pytest.mark.slow
 def test_the_configured_location_is_not_one_to_move_from_however_its_url_is_written(world: World) -> None:
     initialised(world.environment("dev"))
     for url in (str(world.origin), f"file://{world.origin}/", f"{world.project}/../origin.git"):

@@ -1,5 +1,7 @@
 """The exit codes and read-only behaviour of `nyl plan`."""
 
+import pytest
+
 from nyl.core.codes import Code
 from nyl.engine.commands.forecasts import OUTSIDE
 from nyl.engine.model.requests import Proposal
@@ -21,6 +23,7 @@ def test_a_plan_exits_2_for_what_waits_and_with_detailed_exit_codes_for_what_wou
     )
 
 
+@pytest.mark.slow
 def test_units_kept_outside_the_ownership_set_are_shown_and_explained(world: World) -> None:
     reconciled(initialised(world.environment().unit("a").unit("kept", deletionPolicy="Retain")))
     world.remove("units/kept.yaml").commit()
@@ -31,6 +34,7 @@ def test_units_kept_outside_the_ownership_set_are_shown_and_explained(world: Wor
     assert [diagnostic.code for diagnostic in planned(world, explain=("kpt",)).all_diagnostics] == [Code.UNIT_UNKNOWN]
 
 
+@pytest.mark.slow
 def test_units_that_leave_make_a_plan_exit_1_only_when_that_was_requested(world: World) -> None:
     initialised(world.environment().unit("a").unit("b"))
     reconciled(world)
@@ -40,6 +44,7 @@ def test_units_that_leave_make_a_plan_exit_1_only_when_that_was_requested(world:
     assert (report.exit, planned(world, fail_on_leaving=True).exit) == (0, 1)
 
 
+@pytest.mark.slow
 def test_commits_about_to_be_pushed_are_planned_as_if_already_pushed(world: World) -> None:
     pin = world.environment().environment("pinned").unit("a").commit()
     initialised(world.environment("pinned", source={"revision": "main", "commit": pin}), "dev", "pinned")

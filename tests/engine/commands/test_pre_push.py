@@ -59,6 +59,7 @@ def lay(world: World) -> World:
     return world
 
 
+@pytest.mark.slow
 def test_git_is_queried_once_for_all_new_refs_at_one_commit(known: World, tmp_path: Path) -> None:
     counts = []
     for many in (1, 20):
@@ -144,6 +145,7 @@ def test_a_worktree_without_the_project_checks_it_anyway(pushed: World) -> None:
     assert codes(checked(pushed, tip)) == ["NYL-DEPENDENCY-UNKNOWN"]
 
 
+@pytest.mark.slow
 def test_only_commits_that_touch_a_project_are_checked(world: World) -> None:
     for directory, needs in (("apps", ["nobody"]), ("infra", [])):
         project = World.__new__(World)

@@ -100,6 +100,7 @@ def test_invalid_unit_causes_no_path_errors(project: World) -> None:
     assert {error.code for error in errors(project)} == {Code.RESOURCE_INVALID}
 
 
+@pytest.mark.slow
 def test_invalid_path_stops_only_the_runs_that_it_concerns(project: World) -> None:
     path(project.environment("other").initialise("dev", "other"), **selecting(output="token")).commit()
     before = project.refs()

@@ -52,6 +52,7 @@ def busy(world: World, environment: str) -> Iterator[None]:
     session.release()
 
 
+@pytest.mark.slow
 def test_consumers_wait_for_a_selected_producer_whose_lease_is_busy_and_other_units_run(landscape: World) -> None:
     with busy(landscape, "infra"):
         report = reconciled(landscape, *BOTH)
@@ -63,6 +64,7 @@ def test_consumers_wait_for_a_selected_producer_whose_lease_is_busy_and_other_un
         assert verdicts(alone) == {"services/api": "executed", "services/web": "current"}
 
 
+@pytest.mark.slow
 def test_consumers_wait_for_a_selected_producer_that_waits(landscape: World) -> None:
     landscape.unit("gate", labels={"in": "infra"}, script="exit 1")
     landscape.unit("network", labels={"in": "infra"}, writes={"id": "net-1"}, dependsOn=["gate"]).commit()
@@ -76,6 +78,7 @@ def test_consumers_wait_for_a_selected_producer_that_waits(landscape: World) -> 
     assert "infra/network is blocked" in details_of(report)["services/api"]
 
 
+@pytest.mark.slow
 def test_a_run_reads_each_producers_state_once(landscape: World) -> None:
     def foreign() -> ForeignProducers:
         where = workspace(landscape)
@@ -118,6 +121,7 @@ def edit_state(world: World, ref: str, path: str) -> str:
     """
 
 
+@pytest.mark.slow
 def test_state_that_a_person_edits_during_a_run_is_resolved_again_and_nothing_runs_twice(world: World) -> None:
     initialised(world.environment().unit("a"))
     reconciled(world)
@@ -130,6 +134,7 @@ def test_state_that_a_person_edits_during_a_run_is_resolved_again_and_nothing_ru
     assert world.stored("observed/units/b.yaml")["receipt"]["outputs"] == {"x": "1"}
 
 
+@pytest.mark.slow
 def test_a_change_to_desired_documents_only_writes_one_state_ref(world: World) -> None:
     initialised(world.environment().unit("a"))
     reconciled(world)
@@ -142,6 +147,7 @@ def test_a_change_to_desired_documents_only_writes_one_state_ref(world: World) -
     assert world.message("desired").startswith("nyl: reconcile dev\n")
 
 
+@pytest.mark.slow
 def test_state_of_a_declared_repository_is_read_and_written_where_it_publishes(world: World) -> None:
     elsewhere = world.tmp / "state.git"
     world.git("init", "-q", "--bare", elsewhere, cwd=world.tmp)

@@ -210,6 +210,7 @@ def test_a_refused_teardown_loses_its_request_but_a_failed_one_keeps_it(
     assert states == {"denied": "active", "targeted": "active", "failed": "deleting"}
 
 
+@pytest.mark.slow
 def test_a_named_teardown_neither_reads_nor_holds_the_other_units(alone: World) -> None:
     alone.unit("db", teardown=["true"]).unit("broken", script="exit 1", teardown=["true"])
     deploy(alone.unit("blocked", dependsOn=["broken"]))

@@ -45,6 +45,7 @@ def test_a_chain_takes_one_push_per_unit_and_one_more_in_both_directions() -> No
     assert len(estate.desk.batches) == 11
 
 
+@pytest.mark.slow
 def test_the_work_of_scheduling_grows_linearly() -> None:
     def lookups(length: int) -> int:
         estate = chain(length, teardown=TEARDOWN)

@@ -147,6 +147,7 @@ _values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(max_size=3), _values, max_size=3), _plain)
 def test_every_reference_is_replaced_by_its_value_and_nothing_else_is(values: dict[str, Any], value: Any) -> None:
     spec = unit("web", values=values).spec

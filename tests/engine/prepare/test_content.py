@@ -166,6 +166,7 @@ _PART = st.text("ab", min_size=1, max_size=2)
 _PATHS = st.lists(_PART, min_size=1, max_size=3).map("/".join)
 
 
+@pytest.mark.slow
 @given(st.frozensets(_PATHS, min_size=1, max_size=6), _PATHS)
 def test_a_name_selects_itself_or_everything_under_it(paths: frozenset[str], name: str) -> None:
     files = {each for each in paths if not any(each.startswith(other + "/") for other in paths)}

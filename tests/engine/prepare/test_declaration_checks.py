@@ -25,6 +25,7 @@ def _recorded(world: World) -> World:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["units/b.yaml", "new.json"])
 def test_a_unit_is_kept_when_a_file_moves_to_git_lfs(recorded: World, file: str) -> None:
     recorded.remove("units/b.yaml").write(file, POINTER).commit()
@@ -36,6 +37,7 @@ def test_a_unit_is_kept_when_a_file_moves_to_git_lfs(recorded: World, file: str)
     assert recorded.refs() == before
 
 
+@pytest.mark.slow
 def test_an_existing_lfs_pointer_does_not_block_a_removal(recorded: World) -> None:
     recorded.remove("units/b.yaml").commit()
     assert verdicts(reconciled(recorded)) == {"dev/a": "current", "dev/b": "released"}
@@ -71,17 +73,20 @@ def add_submodule(world: World, path: str, *, checked_out: bool) -> None:
         directory.mkdir()
 
 
+@pytest.mark.slow
 def test_a_unit_with_a_mistyped_envelope_is_kept(recorded: World) -> None:
     text = (recorded.root / "units/b.yaml").read_text()
     recorded.write("units/b.yaml", text.replace("apiVersion", "apiversion")).remove("units/a.yaml")
     assert (warned(recorded), kept(recorded)) == (["units/b.yaml:1"], {"b": "units/b.yaml:1"})
 
 
+@pytest.mark.slow
 def test_a_mistyped_group_disables_no_unit(recorded: World) -> None:
     recorded.write("g.yaml", "kind: EnvironmentGroup\nmetadata: {name: all}\n").unit("b", enabled=False)
     assert kept(recorded) == {"b": "g.yaml:1"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "checked_out"),
     [
@@ -96,6 +101,7 @@ def test_units_that_move_into_a_submodule_are_kept(recorded: World, path: str, c
     assert (kept(recorded), warned(recorded)) == ({"a": path, "b": path}, [path])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "target"), [("units", "../outside"), ("units/b.yaml", "b.txt")])
 def test_a_unit_behind_a_symlink_is_kept(recorded: World, path: str, target: str) -> None:
     (recorded.root / path).rename(recorded.root / target)
@@ -103,6 +109,7 @@ def test_a_unit_behind_a_symlink_is_kept(recorded: World, path: str, target: str
     assert kept(recorded)["b"] == path
 
 
+@pytest.mark.slow
 def test_unrelated_links_and_foreign_yaml_do_not_block_a_removal(recorded: World) -> None:
     add_submodule(recorded, "theme", checked_out=False)
     add_submodule(recorded, "library", checked_out=True)
@@ -130,6 +137,7 @@ def locked(world: World) -> World:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "content",
     [
@@ -147,6 +155,7 @@ def test_a_unit_is_kept_until_its_file_parses_again(recorded: World, content: by
     assert verdicts(reconciled(recorded))["dev/b"] == "released"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("file", "lock"), [("units/b.yaml", True), ("secret/x.yaml", True), ("secret/x.yaml", False)])
 def test_a_unit_behind_a_filter_is_kept(recorded: World, file: str, lock: bool) -> None:
     text = (recorded.root / "units/b.yaml").read_text()
@@ -165,6 +174,7 @@ def test_unrelated_filtered_files_do_not_block_a_removal(recorded: World) -> Non
     assert verdicts(reconciled(recorded))["dev/b"] == "released"
 
 
+@pytest.mark.slow
 def test_a_filtered_group_deselects_no_unit(world: World) -> None:
     group = "apiVersion: gitops.nyl/v1\nkind: EnvironmentGroup\nmetadata: {name: all}\n"
     world.write("g.yaml", group + "spec: {environmentSelector: {}, defaults: {values: {wanted: true}}}\n")

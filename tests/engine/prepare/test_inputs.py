@@ -81,6 +81,7 @@ def test_a_path_that_is_not_a_directory_is_rejected(world: World, folder: str) -
     assert f"Directory {folder} was not found" in refusal(lambda: inputs_of(world, folder), Code.SOURCE_INPUT)
 
 
+@pytest.mark.slow
 def test_pointers_and_submodules_matter_only_where_they_are_not_ignored(world: World) -> None:
     world.write("app/a", "").write("app/big.bin", LFS).write("app/.dockerignore", "*.bin\nmodule\n")
     (world.root / "app/module").mkdir()

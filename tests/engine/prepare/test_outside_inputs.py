@@ -46,6 +46,7 @@ def test_fingerprints_and_unpinned_sources_are_outside_inputs(world):
     assert found(world) == {"fingerprint", "unpinned"}
 
 
+@pytest.mark.slow
 def test_data_sources_and_unpinned_modules_are_outside_inputs_also_in_a_cached_analysis(world):
     for name, text in MODULES.items():
         stack(world.write(f"{name}/main.tf", text), name, {"path": name})

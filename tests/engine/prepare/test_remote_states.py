@@ -50,6 +50,7 @@ def test_remote_states_become_dependencies_or_warnings(world, reads, written, pr
     assert followed(declare_root(world, "dev/app", *reads, dependsOn=written)) == (producers, causes)
 
 
+@pytest.mark.slow
 def test_a_block_in_a_local_module_follows_its_variable_file(world):
     world.write("lib/main.tf", 'variable "path" {}\n' + remote_state("a", "${var.path}"))
     call = 'variable "path" {}\nmodule "a" {\nsource = "../../lib"\npath = var.path\n}\n'
@@ -70,6 +71,7 @@ def test_a_disabled_producer_is_a_warning(world):
     assert followed(declare_root(world, "dev/app", "dev/net")) == ([], [UNMANAGED])
 
 
+@pytest.mark.slow
 def test_the_written_order_decides_between_roots_that_read_each_other(world):
     declare_root(world, "dev/app", "dev/net")
     causes = ["app and net would wait for each other.", "net and app would wait for each other."]
@@ -79,6 +81,7 @@ def test_the_written_order_decides_between_roots_that_read_each_other(world):
     assert followed(world, "dev/net") == (["app"], causes[:1])
 
 
+@pytest.mark.slow
 def test_environments_keep_their_stages_and_never_wait_for_each_other(world):
     declare_root(declare_root(world, "prod/app", "dev/net"), "dev/app", "prod/app")
     assert followed(world) == ([], ["the stage of prod comes after that of dev."])
@@ -95,6 +98,7 @@ def test_environments_at_different_commits_may_read_each_other(world):
     assert followed(world) == (["shared/new"], [])
 
 
+@pytest.mark.slow
 def test_terragrunt_units_read_and_provide_states(world):
     world.write("root.hcl", local_root(world.tmp))
     world.write("module/main.tf", 'variable "path" {}\n' + remote_state("a", "${var.path}"))
@@ -120,6 +124,7 @@ def test_any_driver_can_report_what_its_units_read(world):
     assert str(producer) == "shared/dns"
 
 
+@pytest.mark.slow
 def test_a_new_remote_state_adds_a_stage_only_once_the_workflows_have_it(world, capfd, monkeypatch):
     monkeypatch.chdir(world.root)
 

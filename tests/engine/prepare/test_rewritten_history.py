@@ -29,12 +29,14 @@ def verify(world: World, clone: Path, exits: int = 0) -> set[str]:
     return set(world.report("verify", "-e", "dev", cwd=clone, exits=exits).codes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--depth=1",)])
 def test_an_amended_commit_does_not_block_verify(world: World, options: tuple[str, ...]) -> None:
     amend(deploy(world))
     assert verify(world, world.clone("verify", *options)) == set()
 
 
+@pytest.mark.slow
 def test_a_scripts_teardown_never_uses_another_commit_unasked(world: World) -> None:
     amend(deploy(world).write("unlisted.sh", f"#!/bin/sh\ntouch {world.tmp}/deleted\n"))
     world.remove("units/db.yaml").commit()
@@ -63,6 +65,7 @@ def test_a_commit_with_other_files_is_no_substitute(world: World) -> None:
     assert verify(world, world.clone("ci"), exits=1) == {"NYL-SOURCE-MISSING"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_allowed", [False, True])
 def test_a_substitute_must_be_a_commit_that_the_environment_may_run(world: World, is_allowed: bool) -> None:
     amend(deploy(world, allowUnprotectedSource=is_allowed), "feature")

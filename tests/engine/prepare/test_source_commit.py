@@ -62,12 +62,14 @@ def test_without_a_source_the_commit_of_the_worktree_decides(world: World) -> No
     assert decide(world) == Source(commit)
 
 
+@pytest.mark.slow
 def test_a_revision_is_its_tip_at_the_remote(shared: Branches) -> None:
     world, _, feature = shared
     assert decide(world, source=EnvironmentSource("feature"), protected_refs=("feature",)).commit == feature
     assert decide(world, source=EnvironmentSource("refs/heads/feature"), protected_refs=("feature",)).commit == feature
 
 
+@pytest.mark.slow
 def test_a_pinned_commit_stays_where_its_revision_moved_on(branches: Branches) -> None:
     world, main, _ = branches
     world.commit()
@@ -98,6 +100,7 @@ def test_it_never_waives_a_pin(shared: Branches) -> None:
     refusal(lambda: decide(world, source=source, allow_unprotected_source=True), Code.SOURCE_UNREACHABLE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("annotated", [True, False])
 def test_a_pin_may_be_reachable_from_its_own_revision_branch_or_tag(branches: Branches, annotated: bool) -> None:
     world, _, feature = branches
@@ -107,6 +110,7 @@ def test_a_pin_may_be_reachable_from_its_own_revision_branch_or_tag(branches: Br
         assert decide(world, source=pinned(feature, revision)).commit == feature
 
 
+@pytest.mark.slow
 def test_annotated_tags_that_a_glob_names_protect(branches: Branches) -> None:
     world, _, feature = branches
     world.git("tag", "-a", "-m", "One", "v1", feature)
@@ -114,6 +118,7 @@ def test_annotated_tags_that_a_glob_names_protect(branches: Branches) -> None:
     assert decide(world, override=feature, protected_refs=("refs/tags/v*",)).commit == feature
 
 
+@pytest.mark.slow
 def test_a_pin_of_a_tag_that_this_clone_lacks_is_fetched(branches: Branches) -> None:
     world, _, feature = branches
     world.git("tag", "v1", feature)
@@ -129,6 +134,7 @@ def test_main_is_reachable_in_every_clone(shared: Branches, tmp_path: Path, opti
     assert decide(world, clone, override="main").commit == main
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", CLONES, ids=" ".join)
 def test_an_unprotected_branch_is_rejected_in_every_clone(
     shared: Branches, tmp_path: Path, options: tuple[str, ...]
@@ -181,6 +187,7 @@ def test_no_protected_refs_protect_nothing(shared: Branches) -> None:
     refusal(lambda: decide(world, protected_refs=()), Code.SOURCE_UNREACHABLE)
 
 
+@pytest.mark.slow
 def test_by_default_the_default_branch_of_the_remote_is_protected(world: World) -> None:
     world.git("checkout", "-q", "-b", "trunk")
     commit = world.commit(branch="trunk")
@@ -217,6 +224,7 @@ def test_before_the_first_commit_there_is_no_source(world: World) -> None:
     refusal(lambda: decide(world), Code.SOURCE_MISSING)
 
 
+@pytest.mark.slow
 def test_an_unresponsive_remote_does_not_decide_the_check(branches: Branches) -> None:
     world, _, feature = branches
     world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
@@ -244,6 +252,7 @@ def test_a_snapshots_content_is_recorded_at_its_ref() -> None:
     assert Source("a" * 40).revision == "a" * 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fetches", "own_commits"), [(0, 0), (1, 0), (0, 1), (2, 1)])
 def test_an_old_clone_is_told_not_to_restore_a_purged_commit(world: World, fetches: int, own_commits: int) -> None:
     world.commit("Add a key")

@@ -73,6 +73,7 @@ def test_other_repositories_are_read_inline_or_by_name(world: World) -> None:
     assert found.contents[ONE].folder == ""
 
 
+@pytest.mark.slow
 def test_a_pinned_commit_stays_and_is_fetched_when_it_is_not_here(world: World) -> None:
     url = library(world, lib="first")
     first = world.git("rev-parse", "HEAD", cwd=world.tmp / "library")
@@ -81,6 +82,7 @@ def test_a_pinned_commit_stays_and_is_fetched_when_it_is_not_here(world: World) 
     assert found.contents[ONE].commit == first
 
 
+@pytest.mark.slow
 def test_a_pin_outside_its_revision_is_rejected_whatever_the_environment_allows(world: World) -> None:
     url = library(world, lib="first")
     world.git("checkout", "-q", "-b", "stray", cwd=world.tmp / "library")
@@ -91,6 +93,7 @@ def test_a_pin_outside_its_revision_is_rejected_whatever_the_environment_allows(
     assert stray in refusal(lambda: unit_sources(where, commit, lax).contents(unit), Code.SOURCE_UNREACHABLE)
 
 
+@pytest.mark.slow
 def test_the_projects_protected_refs_do_not_apply_to_another_repository(world: World) -> None:
     url = library(world, lib="first")
     world.git("checkout", "-q", "-b", "stray", cwd=world.tmp / "library")
@@ -101,6 +104,7 @@ def test_the_projects_protected_refs_do_not_apply_to_another_repository(world: W
     refusal(lambda: unit_sources(where, commit, lax).contents(unit), Code.SOURCE_UNREACHABLE)
 
 
+@pytest.mark.slow
 def test_a_pin_of_the_project_may_be_reachable_from_a_protected_ref(world: World) -> None:
     first = world.commit("First")
     world.git("push", "-q", "origin", f"{world.commit('Second')}:refs/heads/other")
@@ -185,6 +189,7 @@ def test_a_file_that_two_globs_select_is_read_once_and_files_are_sorted(world: W
     assert [each.path for each in inputs.record.files] == ["a/x.txt", "b/x.txt"]
 
 
+@pytest.mark.slow
 def test_a_new_commit_with_the_same_bytes_returns_the_same_files(world: World) -> None:
     url = library(world, lib="first")
     unit = reading(SourceField(ONE, ".", url, revision="main"), files=[everywhere(ONE)])

@@ -57,12 +57,14 @@ def test_blocks_become_entries_or_warnings(world, text, written, entries, causes
     assert edges(declare(world, "dev/app", text, dependsOn=written)) == (entries, causes)
 
 
+@pytest.mark.slow
 def test_a_json_configuration_is_a_warning_until_its_producer_is_written(world):
     world.write("dev/app/terragrunt.hcl.json", '{"dependency": {"net": {"config_path": "../net"}}}')
     assert edges(declare(world, "dev/app")) == ([], ["nyl cannot determine its directory."])
     assert edges(declare(world, "dev/app", dependsOn=["net"])) == ([NET], [])
 
 
+@pytest.mark.slow
 def test_a_directory_of_several_environments_means_the_own_or_the_written_one(world):
     declare(world, "prod/net", source={"path": "dev/net"})
     assert edges(declare(world, "dev/app", ON_NET)) == ([NET], [])
@@ -74,6 +76,7 @@ def test_a_directory_of_several_environments_means_the_own_or_the_written_one(wo
     assert edges(world, "shared") == ([{**NET, "environment": "prod"}], [])
 
 
+@pytest.mark.slow
 def test_environments_never_wait_for_each_other(world):
     cycle = ["the environments dev and shared would wait for each other."]
     declare(world, "dev/app", ON_DNS)
@@ -87,6 +90,7 @@ def test_environments_never_wait_for_each_other(world):
     assert edges(declare(world, "shared/app", "", variables={"a": from_unit("net", "id", "dev")})) == ([], cycle)
 
 
+@pytest.mark.slow
 def test_an_unknown_condition_can_close_a_cycle_until_the_order_is_written(world):
     declare(world, "dev/app", dependency("../net", 'enabled = run_cmd("x") == "yes"'))
     with pytest.raises(NylError, match="NYL-DEPENDENCY-CYCLE"):
@@ -102,6 +106,7 @@ def test_the_fix_for_a_cycle_of_blocks_names_them(world):
     assert "Terragrunt `dependency` blocks, `dependencies` paths" in caught.value.diagnostic.fix
 
 
+@pytest.mark.slow
 def test_an_invalid_unit_elsewhere_is_an_error_only_if_a_producer_is_missing(world):
     declare(world, "shared/dns", typo=True)
     assert edges(declare(world, "dev/app", ON_NET)) == ([NET], [])
@@ -111,6 +116,7 @@ def test_an_invalid_unit_elsewhere_is_an_error_only_if_a_producer_is_missing(wor
     assert (raised.value.diagnostic.code, raised.value.diagnostic.unit) == (Code.RESOURCE_INVALID, "dns")
 
 
+@pytest.mark.slow
 def test_a_pinned_environment_or_unit_has_the_edges_of_its_commit(world):
     pin = {"revision": "main", "commit": declare(world, "dev/app", ON_DNS).commit()}
     declare(world, "dev/app", ON_NET, source={"path": "dev/app", **pin})
@@ -121,6 +127,7 @@ def test_a_pinned_environment_or_unit_has_the_edges_of_its_commit(world):
     assert edges(environments(world, "dev", source=pin)) == ([DNS], [])
 
 
+@pytest.mark.slow
 def test_a_unit_of_another_repository_depends_on_the_directories_there(world, tmp_path):
     other = World(tmp_path / "other")
     other.write("dev/app/terragrunt.hcl", ON_NET).write("dev/net/terragrunt.hcl", "").commit()
@@ -132,6 +139,7 @@ def test_a_unit_of_another_repository_depends_on_the_directories_there(world, tm
     assert edges(world) == ([{"unit": "remote", "rerun": True}], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pinned", ["app", "net"])
 @pytest.mark.parametrize("form", ["{}", "file://{}/"])
 def test_a_url_of_the_own_repository_names_the_same_directories(world, pinned, form):
@@ -141,6 +149,7 @@ def test_a_url_of_the_own_repository_names_the_same_directories(world, pinned, f
     assert not world.report("validate").diagnostics
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["vendor/app", "dev/app"])
 def test_dependencies_are_read_in_submodules(world, tmp_path, path):
     other = World(tmp_path / "other")
@@ -175,6 +184,7 @@ def test_validate_names_the_directories_that_terragrunt_would_deploy_without_a_u
     assert "dev/cache" in warning["message"]
 
 
+@pytest.mark.slow
 def test_an_excluded_directory_needs_a_unit_if_it_excludes_its_dependencies(world):
     block = 'exclude {\nif = true\nactions = ["all"]\nexclude_dependencies = true\n}\n'
     assert world.write("dev/app/terragrunt.hcl", block).report("validate").codes == set()

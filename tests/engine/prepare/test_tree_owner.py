@@ -59,6 +59,7 @@ def test_state_is_read_from_the_location_set_in_the_working_tree(world: World) -
     assert find_owner(where, owned(environment="new", commit=head)) == Incarnation(False)
 
 
+@pytest.mark.slow
 def test_a_state_that_cannot_be_read_may_hold_it(world: World) -> None:
     world.environment("dev").initialise("dev")
     world.git("remote", "set-url", "origin", str(world.tmp / "gone.git"))
@@ -81,6 +82,7 @@ def test_an_index_without_a_state_location_is_matched_to_the_project_by_its_comm
     assert "source commit was not found" in (found.obstacle or "")
 
 
+@pytest.mark.slow
 def test_a_shallow_clone_fetches_the_commit_that_identifies_its_own_tree(world: World) -> None:
     old = world.environment("dev").initialise("dev").git("rev-parse", "HEAD")
     world.commit("Go on")

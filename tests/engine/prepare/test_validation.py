@@ -13,6 +13,7 @@ from tests.engine.projects import workspace
 from tests.support.worlds.publications import PublicationWorld
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "module",
     ["nyl.engine.commands.plan", "nyl.engine.commands.reconcile", "nyl.engine.commands.validate", "nyl.cli.main"],

@@ -143,6 +143,7 @@ def test_source_replaces_a_teardown_and_is_repeated_in_the_fix(deployed):
     assert "then run `nyl preview down --source 'HEAD^{}' pr-7`" in problem.fix
 
 
+@pytest.mark.slow
 def test_a_failed_teardown_is_continued_by_the_same_command_or_by_prune(deployed):
     outage = deployed.tmp / "home/outage"
     outage.touch()
@@ -153,6 +154,7 @@ def test_a_failed_teardown_is_continued_by_the_same_command_or_by_prune(deployed
     assert (prune(deployed), services(deployed)) == (({"pr-7": True}, ()), [])
 
 
+@pytest.mark.slow
 def test_a_removal_also_tears_down_the_version_of_a_failed_push(deployed):
     service(deployed, script="exit 1", teardown='touch "$HOME/new"', claims=CLAIMS).commit()
     up(deployed, exits=3)

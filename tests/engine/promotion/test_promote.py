@@ -51,12 +51,14 @@ def test_the_report_has_the_new_record_and_the_previous_one(pending):
     assert report.environments[0].details["previous"] == pipeline.record(pending)
 
 
+@pytest.mark.slow
 def test_the_commit_message_of_a_promotion_names_its_source_commit(pending):
     commit = pending.git("rev-parse", "HEAD")
     promoted(pending)
     assert f'sourceCommit: "{commit}"' in pending.message("desired", "staging")
 
 
+@pytest.mark.slow
 def test_a_newer_version_does_not_warn_that_scripts_run_again(pending):
     reconciled(pending, "staging")
     assert promoted(pending, dry_run=True) == "would-promote"
@@ -72,6 +74,7 @@ def test_a_failure_after_the_promotion_is_a_warning_and_is_planned_only_by_name(
     assert promoted(pending).startswith("unchanged NYL-PROMOTE-NO-EVIDENCE")
 
 
+@pytest.mark.slow
 def test_a_failure_during_the_promotion_is_reported_with_it(pending):
     def fail_once_promoted(event):
         if isinstance(event, Step) and event.text == "reading the versions of dev" and is_recorded():

@@ -46,6 +46,7 @@ def test_values_are_promoted_before_the_path_that_delivers_the_source_commit(pen
     assert errors(pending) == []
 
 
+@pytest.mark.slow
 def test_values_are_checked_at_the_source_commit_that_another_path_has_delivered(pending):
     other_path(pending).unit("deploy", labels=IN_STAGING, timeout="soon").commit()
     reconciled(pending)

@@ -19,6 +19,7 @@ def start(world: World, **spec: Any) -> str:
     return world.environment(**spec).unit("web").initialise().git("rev-parse", "HEAD")
 
 
+@pytest.mark.slow
 def test_the_recorded_retain_outlasts_an_older_declaration(world: World) -> None:
     start(world)
     old = db(world, enabled=False).commit()
@@ -28,6 +29,7 @@ def test_the_recorded_retain_outlasts_an_older_declaration(world: World) -> None
     assert world.plan("--source", old).verdicts()["db"] == "retain"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_merged_first", "verdict"), [(False, "teardown"), (True, "retain")])
 def test_a_branch_is_planned_as_its_squash_merge(world: World, is_merged_first: bool, verdict: str) -> None:
     start(db(world))
@@ -45,6 +47,7 @@ def rewrite(world: World, onto: str) -> None:
     world.git("push", "-qf", "origin", "main")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pruned", [False, True])
 def test_a_force_push_does_not_tear_down_the_unit_that_it_drops(world: World, is_pruned: bool) -> None:
     base = start(world)
@@ -61,6 +64,7 @@ def test_a_force_push_does_not_tear_down_the_unit_that_it_drops(world: World, is
     assert world.report("teardown", "-e", "dev", "--unit", "db").verdicts() == {"db": "removed"}
 
 
+@pytest.mark.slow
 def test_a_removal_before_the_merge_base_does_not_count(world: World) -> None:
     start(db(world))
     world.reconcile()
@@ -72,6 +76,7 @@ def test_a_removal_before_the_merge_base_does_not_count(world: World) -> None:
     assert world.reconcile("--allow-teardown").verdicts()["db"] == "retained"
 
 
+@pytest.mark.slow
 def test_a_rollback_asks_for_a_teardown_but_a_hotfix_does_not(world: World) -> None:
     base = start(db(world, enabled=False), protectedRefs=["main", "hotfix"])
     db(world).commit()
@@ -108,6 +113,7 @@ def spare(world: World, **spec: Any) -> str:
     return base
 
 
+@pytest.mark.slow
 def test_a_hotfix_does_not_make_a_one_off_script_run_twice(world: World) -> None:
     spare(world)
     assert world.reconcile().verdicts()["db"] == "current"
@@ -115,6 +121,7 @@ def test_a_hotfix_does_not_make_a_one_off_script_run_twice(world: World) -> None
     assert "sparedSince" not in world.stored("desired/units/db.yaml", "desired")
 
 
+@pytest.mark.slow
 def test_a_spared_unit_leaves_when_a_later_commit_removes_it(world: World) -> None:
     base = spare(world, teardown=["true"])
     assert hotfix(world, base).verdicts()["db"] == "retained"
@@ -126,6 +133,7 @@ def test_a_spared_unit_leaves_when_a_later_commit_removes_it(world: World) -> No
     assert world.reconcile("--allow-teardown", cwd=clone).verdicts()["db"] == "removed"
 
 
+@pytest.mark.slow
 def test_a_spared_unit_gets_the_retain_that_precedes_its_removal(world: World) -> None:
     spare(world, teardown=["true"])
     db(world, **RETAIN).commit()
@@ -134,6 +142,7 @@ def test_a_spared_unit_gets_the_retain_that_precedes_its_removal(world: World) -
     assert world.report("teardown", "-e", "dev", "--all").verdicts()["db"] == "released"
 
 
+@pytest.mark.slow
 def test_a_tombstone_that_an_earlier_release_retained_again_is_not_spared(world: World) -> None:
     spare(world, teardown=["true"])
     world.edit_state("desired/units/db.yaml", r"(?m)^(resolvedSpec:)$", r"\1\n  deletionPolicy: Retain")
@@ -141,6 +150,7 @@ def test_a_tombstone_that_an_earlier_release_retained_again_is_not_spared(world:
     assert world.reconcile("--allow-teardown").verdicts()["db"] == "retained"
 
 
+@pytest.mark.slow
 def test_a_spared_unit_follows_a_rename_that_it_missed(world: World) -> None:
     spare(world, teardown=["true"])
     world.remove(FILE).unit("store", teardown=["true"], movedFrom="db").commit()
@@ -150,6 +160,7 @@ def test_a_spared_unit_follows_a_rename_that_it_missed(world: World) -> None:
     assert world.stored("desired/units/store.yaml", "desired")["unit"]["uid"] == uid
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("policy", "verdict"), [({}, "removed"), (RETAIN, "released")])
 def test_tearing_down_the_environment_reads_a_spared_units_policy_from_its_branch(
     world: World, policy: dict[str, str], verdict: str
@@ -175,6 +186,7 @@ def select(world: World, how: str, commit: str) -> tuple[str, ...]:
     return ("-e", "staging", "--source", commit) if how == "override" else ("-e", "staging")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("how", "is_removed_too"), [("promotion", False), ("pin", True), ("override", True)])
 def test_a_retain_in_the_checkout_counts_in_every_rollback(world: World, how: str, is_removed_too: bool) -> None:
     world.environment().environment("staging")
@@ -192,6 +204,7 @@ def test_a_retain_in_the_checkout_counts_in_every_rollback(world: World, how: st
     assert world.reconcile(*rollback, "--allow-teardown").verdicts("staging")["db"] == "retained"
 
 
+@pytest.mark.slow
 def test_an_outdated_checkout_does_not_restore_a_retain(world: World) -> None:
     old = start(db(world, **RETAIN), source={"revision": "main"})
     world.reconcile()
@@ -209,6 +222,7 @@ def test_a_removal_needs_no_commit_in_the_checkout(world: World) -> None:
     assert world.plan().verdicts()["db"] == "teardown"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_added_on_the_branch", [False, True])
 def test_a_removal_on_the_diverged_side_tears_the_unit_down(world: World, is_added_on_the_branch: bool) -> None:
     base = start(world if is_added_on_the_branch else db(world), allowUnprotectedSource=True)

@@ -43,6 +43,7 @@ def deploy(world: World, name: str, *options: str) -> dict[str, str]:
     return world.reconcile("--allow-teardown", cwd=clone).verdicts()
 
 
+@pytest.mark.slow
 def test_a_branch_that_predates_a_removal_does_not_repeat_it(project: World) -> None:
     fork = add_db(project)
     project.git("branch", "hotfix", remove(project, "db"))
@@ -53,6 +54,7 @@ def test_a_branch_that_predates_a_removal_does_not_repeat_it(project: World) -> 
     assert deploy(project, "hotfix")["db"] == "retained"
 
 
+@pytest.mark.slow
 def test_a_branch_that_predates_a_script_does_not_add_it_again(project: World) -> None:
     fork = project.git("rev-parse", "HEAD")
     project.git("branch", "hotfix", project.unit("import").commit())
@@ -64,6 +66,7 @@ def test_a_branch_that_predates_a_script_does_not_add_it_again(project: World) -
     assert deploy(project, "hotfix")["import"] == "current"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--depth=1",)])
 @pytest.mark.parametrize("file", ["first", "unrelated"], ids=["conflicting", "clean"])
 def test_fixes_that_both_sides_have_merged_are_not_changes_of_the_hotfix(project: World, options, file) -> None:
@@ -93,6 +96,7 @@ def test_a_file_that_two_shared_fixes_have_edited_is_not_a_change_of_the_hotfix(
     assert deploy(project, "hotfix", "--depth=1")["migrate"] == "current"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("merge_tree")
 def test_a_hotfix_can_undo_a_fix_that_both_sides_have_merged(project: World) -> None:
     release = project.unit("migrate", forwardOnly=True).commit()
@@ -106,6 +110,7 @@ def test_a_hotfix_can_undo_a_fix_that_both_sides_have_merged(project: World) -> 
     assert deploy(project, "hotfix", "--depth=1")["migrate"] == "executed"
 
 
+@pytest.mark.slow
 def test_a_shallow_clone_ignores_a_removal_that_only_seems_to_follow_the_merge_base(project: World) -> None:
     add_db(project)
     fork = remove(project, "db")

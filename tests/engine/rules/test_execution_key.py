@@ -116,6 +116,7 @@ _DATA = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(max_size=4), _DATA, max_size=4))
 def test_the_order_of_mappings_does_not_affect_the_key(values: dict[str, Any]) -> None:
     assert key({"values": values, "command": ["x"]}) == key({"command": ["x"], "values": _backwards(values)})

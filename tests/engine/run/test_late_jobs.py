@@ -201,6 +201,7 @@ def test_a_newer_commit_that_undoes_the_work_stops_the_job(branch, deployed, job
     assert branch.deploy(deployed).start_job(*job).merge(*later).objection() == objection
 
 
+@pytest.mark.slow
 def test_a_return_to_a_field_of_a_deployed_hotfix_is_a_revert(branch):
     branch.merge(app(0)).deploy(app(1))
     branch.world.git("reset", "-q", "--hard", "HEAD^")
@@ -208,6 +209,7 @@ def test_a_return_to_a_field_of_a_deployed_hotfix_is_a_revert(branch):
     assert branch.objection() == VERSION
 
 
+@pytest.mark.slow
 def test_a_version_before_the_deployed_one_is_a_new_change_even_after_a_rebase(branch):
     branch.merge(app(0)).deploy(app(1))
     branch.estate.record(replace(branch.estate.state.desired["app"], source_commit=S))
@@ -223,6 +225,7 @@ def test_the_search_for_reverts_ends_at_the_deployed_commit_even_if_its_key_has_
     assert branch.start_job(app(2)).merge(app(0)).objection() == ""
 
 
+@pytest.mark.slow
 def test_a_revert_counts_if_the_deployed_document_was_not_kept(branch):
     branch.deploy(app(1))
     branch.estate.record(replace(branch.estate.state.desired["app"], execution_key=KEY))
@@ -245,11 +248,13 @@ def test_a_job_without_changes_of_its_own_reads_no_history(branch):
     assert "diff-tree" not in recorder.subcommands()
 
 
+@pytest.mark.slow
 def test_a_revert_counts_after_the_change_has_failed(branch):
     branch.deploy(app(1)).deploy(app(2), outcomes={"app": BREAKS_FOR_NOW}).merge(app(1))
     assert branch.objection() == VERSION
 
 
+@pytest.mark.slow
 def test_a_unit_that_runs_only_for_its_producer_has_no_change_to_revert(branch):
     branch.deploy(both(DB, reader("host")))
     branch.start_job(unit("db", writes={"host": "new", "replica": "b"})).merge(reader("replica"), reader("host"))

@@ -44,6 +44,7 @@ def start(world: World, **spec: Any) -> str:
     return world.environment(**spec).unit("web").initialise().git("rev-parse", "HEAD")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--depth=1",), ("--depth=1", "--filter=blob:none")])
 @pytest.mark.parametrize("source", [{}, {"source": {"revision": "main"}}])
 def test_a_commit_is_overtaken_while_it_waits(world: World, options: tuple[str, ...], source: dict[str, Any]) -> None:
@@ -56,6 +57,7 @@ def test_a_commit_is_overtaken_while_it_waits(world: World, options: tuple[str, 
     assert world.git("show", f"{tip}:new", cwd=clone) == "text"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "spec",
     [{}, {"protectedRefs": ["ma*"]}, {"protectedRefs": ["refs/tags/v*"]}, {"source": {"revision": "v1"}}],
@@ -69,6 +71,7 @@ def test_a_detached_tip_needs_no_round_trip(world: World, spec: dict[str, Any]) 
     assert find(world, clone, while_waiting=lambda: None) == (None, 0)
 
 
+@pytest.mark.slow
 def test_a_separate_state_repository_needs_no_further_round_trip(world: World) -> None:
     world.git("init", "-q", "--bare", world.tmp / "state.git")
     start(world, state={"repository": {"repoURL": f"file://{world.tmp}/state.git"}})
@@ -76,6 +79,7 @@ def test_a_separate_state_repository_needs_no_further_round_trip(world: World) -
     assert find(world, world.clone("late"), while_waiting=world.commit) == (world.git("rev-parse", "HEAD"), 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("branch", "is_release_ahead", "expected"),
     [
@@ -101,6 +105,7 @@ def test_a_checkout_follows_its_own_protected_branch(
     assert tip == (expected and world.git("rev-parse", expected, cwd=world.origin))
 
 
+@pytest.mark.slow
 def test_explicit_and_unprotected_commits_follow_no_branch(world: World) -> None:
     old = start(world)
     clone = world.clone("override")

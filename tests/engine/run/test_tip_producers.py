@@ -34,6 +34,7 @@ def newer_tip(world: World) -> Iterator[Callable[..., NewerTip]]:
         yield prepare
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changed", "waiting"), [("net", ["net", "disk", "vm"]), ("disk", ["disk", "vm"]), ("other", ["other"])]
 )

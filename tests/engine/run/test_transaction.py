@@ -63,12 +63,14 @@ def transaction(world: World) -> Transaction:
     return Transaction(project, state_of(project, "dev"), "hold", commit_identity(project, None), None)
 
 
+@pytest.mark.slow
 def test_an_interrupt_releases_the_lease(transaction: Transaction) -> None:
     with pytest.raises(KeyboardInterrupt), transaction.lease():
         raise KeyboardInterrupt
     assert transaction.store.read().lease is None
 
 
+@pytest.mark.slow
 def test_only_an_importer_gets_time_to_resolve(transaction: Transaction) -> None:
     settings = transaction.workspace.config.orchestration
     assert transaction.request.term == settings.lease_grace

@@ -23,6 +23,7 @@ def server(scene: Scene) -> Iterator[HttpGit]:
         yield state
 
 
+@pytest.mark.slow
 def test_leases_are_pushed_and_read_over_http(scene: Scene, server: HttpGit) -> None:
     repository = scene.open()
     remote = Remote(repository, "origin")
@@ -69,6 +70,7 @@ def test_missing_credentials_fail_instead_of_prompting(scene: Scene, server: Htt
     assert caught.value.diagnostic.code is Code.REMOTE_UNAVAILABLE
 
 
+@pytest.mark.slow
 def test_a_connection_that_drops_after_accepting_leaves_the_outcome_unknown(scene: Scene, server: HttpGit) -> None:
     repository = scene.open()
     remote = Remote(repository, "origin")
@@ -82,6 +84,7 @@ def test_a_connection_that_drops_after_accepting_leaves_the_outcome_unknown(scen
     assert remote.fetch(LEASE) == {LEASE: lease}
 
 
+@pytest.mark.slow
 def test_a_slow_server_is_waited_for_aloud(scene: Scene, server: HttpGit) -> None:
     server.delay = 2.2
     Remote(scene.open(), "origin").list("HEAD")

@@ -41,6 +41,7 @@ def test_absent_refs_are_not_an_error_and_deleted_refs_vanish(scene: Scene) -> N
     assert remote.fetch(STATE, "refs/nyl/dev/*") == {}
 
 
+@pytest.mark.slow
 def test_packed_refs_are_read_and_moved_ones_are_newer(scene: Scene) -> None:
     repository = scene.open()
     remote = Remote(repository, "origin")
@@ -54,6 +55,7 @@ def test_packed_refs_are_read_and_moved_ones_are_newer(scene: Scene) -> None:
     assert remote.fetch(STATE, "refs/nyl/dev/*") == {STATE: one}
 
 
+@pytest.mark.slow
 def test_a_lock_that_a_killed_fetch_left_behind_is_removed(scene: Scene) -> None:
     repository = scene.open()
     remote = Remote(repository, "origin")
@@ -118,6 +120,7 @@ def test_an_identical_push_is_distinguished_from_one_that_moved_the_ref(scene: S
     assert remote.push([RefUpdate(LEASE, lease, None)]).statuses == {LEASE: RefStatus.UNCHANGED}
 
 
+@pytest.mark.slow
 def test_one_of_many_runners_gets_the_lease(scene: Scene) -> None:
     remotes = [Remote(scene.open(scene.clone(f"clone{number}")), "origin") for number in range(4)]
     start = threading.Barrier(4)
@@ -190,6 +193,7 @@ def test_a_push_that_must_not_continue_after_a_pause_is_not_tried_again(scene: S
     assert (result.answered, result.tries, scene.clock.slept) == (False, 1, [1.0])
 
 
+@pytest.mark.slow
 def test_an_unresponsive_remote_times_out(scene: Scene) -> None:
     program = scene.folder / "slow"
     program.write_text("#!/bin/sh\nsleep 60\n")
@@ -302,6 +306,7 @@ def test_a_partial_clone_gets_whole_state(scene: Scene) -> None:
     assert scene.git("show", f"{found[STATE]}:a", cwd=partial) == "1"
 
 
+@pytest.mark.slow
 def test_concurrent_fetches_in_one_clone_all_succeed(scene: Scene) -> None:
     repository = scene.open()
     push_lease(Remote(repository, "origin"), write_commit(repository))

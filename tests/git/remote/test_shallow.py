@@ -49,6 +49,7 @@ def test_fetching_tips_keeps_other_refs_connected(world: World, new_commits: int
     remote.repository.checked("fsck")
 
 
+@pytest.mark.slow
 def test_a_depth_never_removes_history_or_affects_other_refs(world: World) -> None:
     remote = origin_of(world, world.clone("clone", "--depth=1"))
     assert [length(remote, remote.fetch_depth(depth, STATE)[STATE]) for depth in (4, 2, FULL_DEPTH)] == [4, 4, 10]
@@ -70,6 +71,7 @@ def test_tips_are_fetched_after_git_was_killed_with_the_boundary_locked(world: W
     assert remote.fetch_tips([STATE]) == {STATE: world.refs()[STATE]}
 
 
+@pytest.mark.slow
 def test_concurrent_fetches_need_no_retry(world: World) -> None:
     remote = origin_of(world, world.clone("clone", "--depth=1"))
     notices: list[str] = []
@@ -80,6 +82,7 @@ def test_concurrent_fetches_need_no_retry(world: World) -> None:
     assert length(remote, world.refs()[STATE]) == 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["0", "2"])
 def test_fetching_the_tip_of_a_missing_ref_is_not_an_error(world: World, protocol: str) -> None:
     world.git("config", "--global", "protocol.version", protocol)

@@ -53,6 +53,7 @@ def locks(clone):
     return [path for path in (clone / ".git").rglob("*.lock") if path.parent.name != "nyl"]
 
 
+@pytest.mark.slow
 def test_a_fetch_over_http_may_take_longer_than_the_timeout_for_one_packet(scene, shallow, server):
     commit = large_commit(scene, 50_000)
     scene.git("push", "-q", "origin", "main")
@@ -87,6 +88,7 @@ def test_a_server_that_hangs_in_a_response_times_out(scene, shallow, server, mon
     assert (server.round_trips(), locks(shallow)) == (1, [])
 
 
+@pytest.mark.slow
 def test_keepalives_do_not_prevent_a_timeout_which_leaves_no_lock(scene, shallow, monkeypatch):
     monkeypatch.setattr(network, "_ATTEMPTS", 1)
     hang(scene)
@@ -95,6 +97,7 @@ def test_keepalives_do_not_prevent_a_timeout_which_leaves_no_lock(scene, shallow
     assert locks(shallow) == []
 
 
+@pytest.mark.slow
 def test_an_interrupted_fetch_leaves_no_lock(scene, shallow):
     hang(scene)
 
@@ -109,6 +112,7 @@ def test_an_interrupted_fetch_leaves_no_lock(scene, shallow):
     assert locks(shallow) == []
 
 
+@pytest.mark.slow
 def test_a_cancelled_run_stops_its_fetch_without_a_retry(scene, shallow, monkeypatch):
     monkeypatch.setattr(network, "_CANCEL_SECONDS", 0)
     hang(scene)
@@ -125,6 +129,7 @@ def test_a_cancelled_run_stops_its_fetch_without_a_retry(scene, shallow, monkeyp
     assert (scene.clock.slept, locks(shallow)) == ([], [])
 
 
+@pytest.mark.slow
 def test_a_push_that_must_not_continue_has_a_total_timeout(scene):
     scene.write("../origin.git/hooks/pre-receive", "#!/bin/sh\nwhile echo busy; do sleep 0.1; done\n", 0o755)
     repository = scene.open()

@@ -38,6 +38,7 @@ def test_binary_files_are_only_reported_as_different() -> None:
     assert file_difference("a", b"\xff", b"\xfe").diff == "Binary files a/a and b/a differ\n"
 
 
+@pytest.mark.slow
 def test_a_change_in_a_file_of_five_megabytes_is_found_quickly() -> None:
     lines = [f"key{n % 100}: value\n" for n in range(300_000)]
     old = "".join(lines).encode()
@@ -54,6 +55,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("applied")
 
 
+@pytest.mark.slow
 @given(old=TEXT, new=TEXT, end=st.sampled_from(["", "x"]))
 def test_git_applies_what_is_shown(folder: Path, old: str, new: str, end: str) -> None:
     before, after = old.encode(), (new + end).encode()

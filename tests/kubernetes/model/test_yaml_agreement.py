@@ -74,6 +74,7 @@ def test_every_string_reads_back_as_the_same_string(text: str, reader: Callable[
     assert reader(_bytes(**fields)) == {**_HEAD, **fields}
 
 
+@pytest.mark.slow
 @given(_STRINGS, _STRINGS)
 def test_any_string_reads_back_as_the_same_string(key: str, text: str) -> None:
     fields = {"x": {key: [text, {"k": text, "l": [[text]]}]}, "y": text}

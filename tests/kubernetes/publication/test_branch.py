@@ -37,6 +37,7 @@ def read(repository: Repository, prefix: str = "dev") -> PublishedFolder:
     return read_head(place(Remote(repository, "origin"), prefix), ObjectReader(repository))
 
 
+@pytest.mark.slow
 def test_a_shallow_clone_fetches_older_commits_on_demand(scene: Scene) -> None:
     old, skipped, _ = (publish(scene, dev__a=text) for text in ("old", "skipped", "new"))
     repository = scene.open(scene.clone("shallow", "--depth=1"))
@@ -94,6 +95,7 @@ def test_a_prefix_through_anything_but_a_directory_is_rejected(scene: Scene, kin
     assert rejected.value.diagnostic.code is Code.PATH_REFUSED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["nyl", "git"])
 def test_offline_it_is_what_was_fetched_last_by_whomever(scene: Scene, by: str) -> None:
     first, repository = publish(scene, dev__a="x"), scene.open()

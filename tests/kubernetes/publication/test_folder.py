@@ -357,6 +357,7 @@ def test_after_a_crash_at_any_point_the_next_writer_finishes(
     assert at > 5
 
 
+@pytest.mark.slow
 def test_after_two_deaths_in_a_row_the_next_writer_finishes(tmp_path: Path) -> None:
     for first in range(6):
         for second in range(100):

@@ -34,6 +34,7 @@ def refused(deploy: DeployBranch, tree: RenderedTree, *, force: bool = False) ->
     return error.value
 
 
+@pytest.mark.slow
 def test_the_first_publication_is_a_commit_without_parents(deploy: DeployBranch) -> None:
     commit = deploy.publish(rendered({WEB: "a", API: "b"}))
     assert deploy.head == commit
@@ -58,6 +59,7 @@ def test_a_commit_names_target_source_counts_and_version(deploy: DeployBranch) -
     assert deploy.git("log", "-1", "--format=%an <%ae> %at", REF) == "Nyl Bot <bot@example.com> 1700000000"
 
 
+@pytest.mark.slow
 def test_a_publication_builds_on_the_head_and_touches_only_its_own_files(deploy: DeployBranch) -> None:
     theirs = {"README.md": "hi", ".github/workflows/x.yml": "on: push", "prod/a.yaml": "p", f"dev/{WEB}.bak": "mine"}
     deploy.commit({**theirs, "run.sh": "x"}, **{"run.sh": 0o755})
@@ -78,6 +80,7 @@ def test_an_unchanged_tree_makes_no_commit(deploy: DeployBranch) -> None:
     assert (deploy.head, deploy.index().commit) == (head, SOURCE)
 
 
+@pytest.mark.slow
 def test_files_that_are_not_rendered_any_more_are_removed_with_the_index_in_one_commit(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a", API: "b"}))
     deploy.publish(rendered({API: "b"}))
@@ -85,6 +88,7 @@ def test_files_that_are_not_rendered_any_more_are_removed_with_the_index_in_one_
     assert changed.split() == ["M", "dev/_nyl/index.json", "D", f"dev/{WEB}"]
 
 
+@pytest.mark.slow
 def test_with_an_empty_prefix_the_tree_is_at_the_root(tmp_path: Path) -> None:
     deploy = DeployBranch(Scene(tmp_path), prefix="")
     deploy.commit({"README.md": "hi"})
@@ -118,6 +122,7 @@ def test_where_the_disk_does_not_know_case_directories_of_others_stay_apart(depl
 # What others do to the branch
 
 
+@pytest.mark.slow
 def test_hand_edits_are_rejected_by_name_and_restored_with_force(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a", API: "b", "c": "1"}))
     deploy.commit({f"dev/{WEB}": "edited", f"dev/{API}": None})
@@ -130,6 +135,7 @@ def test_hand_edits_are_rejected_by_name_and_restored_with_force(deploy: DeployB
     assert "3 changed, 2 restored" in deploy.git("log", "-1", "--format=%B", REF)
 
 
+@pytest.mark.slow
 def test_a_tree_that_only_restores_keeps_its_index(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a"}))
     deploy.commit({f"dev/{WEB}": "edited"})
@@ -138,6 +144,7 @@ def test_a_tree_that_only_restores_keeps_its_index(deploy: DeployBranch) -> None
     assert deploy.git("diff-tree", "-r", "--name-only", f"{REF}~1", REF) == f"dev/{WEB}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["100755", "120000"])
 def test_another_mode_is_an_edit(deploy: DeployBranch, mode: str) -> None:
     deploy.publish(rendered({WEB: "a"}))
@@ -160,6 +167,7 @@ def test_conflicting_foreign_files_are_rejected(deploy: DeployBranch, theirs: st
     assert theirs.removeprefix("dev/") in error.diagnostic.message
 
 
+@pytest.mark.slow
 def test_a_reverted_publication_is_published_again(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a"}))
     deploy.publish(rendered({WEB: "b"}))
@@ -170,6 +178,7 @@ def test_a_reverted_publication_is_published_again(deploy: DeployBranch) -> None
     assert deploy.files() == {f"dev/{WEB}": "b"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", ["{", '{"version": 99}', None])
 def test_without_a_usable_index_nothing_is_published(deploy: DeployBranch, content: str | None) -> None:
     deploy.publish(rendered({WEB: "a"}))
@@ -189,6 +198,7 @@ def test_the_prefix_of_another_target_is_rejected_above_and_below_too(deploy: De
     assert "prod (targets/prod.yaml:1)" in error.diagnostic.message
 
 
+@pytest.mark.slow
 def test_a_neighbouring_target_is_left_unchanged(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a"}))
     deploy.prefix = "dev2"
@@ -208,6 +218,7 @@ def test_nothing_is_published_below_directories_that_hosts_act_on(tmp_path: Path
 # Carried state
 
 
+@pytest.mark.slow
 def test_a_carried_file_is_adopted_and_from_then_on_owned(deploy: DeployBranch) -> None:
     deploy.commit({"dev/state/i.json": "theirs"})
     deploy.publish(rendered({"state/i.json": "ours"}, state=["state/i.json"]))
@@ -225,6 +236,7 @@ def test_adopting_a_file_with_its_content_changes_only_the_index(deploy: DeployB
     assert deploy.index().files == {"state/i.json": digest("same")}
 
 
+@pytest.mark.slow
 def test_a_file_that_is_not_carried_any_more_but_read_stays_without_an_owner(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a", "s.json": "1"}, state=["s.json"]))
     deploy.publish(rendered({WEB: "a"}, read_state=["s.json"]))
@@ -234,12 +246,14 @@ def test_a_file_that_is_not_carried_any_more_but_read_stays_without_an_owner(dep
     assert deploy.files()["dev/s.json"] == "another tool"
 
 
+@pytest.mark.slow
 def test_removing_a_binding_deletes_its_file(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a", "s.json": "1"}, state=["s.json"]))
     deploy.publish(rendered({WEB: "a"}))
     assert deploy.files().keys() == {f"dev/{WEB}"}
 
 
+@pytest.mark.slow
 def test_a_file_of_a_disabled_group_stays_until_the_group_is_enabled_again(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a", "s.json": "1"}, state=["s.json"]))
     deploy.publish(rendered({}, suspended=["s.json"]))
@@ -252,6 +266,7 @@ def test_a_file_of_a_disabled_group_stays_until_the_group_is_enabled_again(deplo
 # Races, rejections and crashes
 
 
+@pytest.mark.slow
 def test_of_two_publishers_one_wins_and_the_other_is_reported(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a"}))
     seen = deploy.read()
@@ -264,6 +279,7 @@ def test_of_two_publishers_one_wins_and_the_other_is_reported(deploy: DeployBran
     assert deploy.git("rev-parse", f"{REF}~1") == winner
 
 
+@pytest.mark.slow
 def test_a_writer_that_pushes_while_nyl_renders_wins(deploy: DeployBranch) -> None:
     deploy.commit({"dev/s.json": "1"})
     seen = deploy.read()
@@ -273,6 +289,7 @@ def test_a_writer_that_pushes_while_nyl_renders_wins(deploy: DeployBranch) -> No
     assert deploy.head == theirs
 
 
+@pytest.mark.slow
 def test_two_first_publishers_race_on_a_branch_that_does_not_exist(deploy: DeployBranch) -> None:
     seen = deploy.read()
     winner = deploy.publish(rendered({WEB: "b"}))
@@ -281,6 +298,7 @@ def test_two_first_publishers_race_on_a_branch_that_does_not_exist(deploy: Deplo
     assert deploy.head == winner
 
 
+@pytest.mark.slow
 def test_a_branch_that_was_deleted_in_the_meantime_is_not_made_again(deploy: DeployBranch) -> None:
     deploy.publish(rendered({WEB: "a"}))
     seen = deploy.read()
@@ -295,6 +313,7 @@ def test_the_same_publication_by_two_is_one_commit(deploy: DeployBranch) -> None
     assert deploy.publish(rendered({WEB: "a"}), on=seen) == deploy.publish(rendered({WEB: "a"}), on=seen)
 
 
+@pytest.mark.slow
 def test_a_publication_that_arrived_counts_though_another_writer_built_on_it_since(deploy: DeployBranch) -> None:
     seen = deploy.read()
     arrived = deploy.publish(rendered({WEB: "a"}), on=seen)
@@ -314,6 +333,7 @@ def test_a_rejected_push_names_ref_and_reason(deploy: DeployBranch) -> None:
     assert "only the robot may do this" in error.diagnostic.message
 
 
+@pytest.mark.slow
 def test_a_repository_without_atomic_pushes_is_reported_as_the_blocker(deploy: DeployBranch) -> None:
     deploy.git("config", "receive.advertiseAtomic", "false")
     error = refused(deploy, rendered({WEB: "a"})).diagnostic
@@ -322,6 +342,7 @@ def test_a_repository_without_atomic_pushes_is_reported_as_the_blocker(deploy: D
     assert error.fix.startswith("enable atomic pushes on the server")
 
 
+@pytest.mark.slow
 def test_a_ref_that_leaves_no_room_for_the_branch_is_not_to_be_deleted(deploy: DeployBranch) -> None:
     deploy.git("update-ref", f"{REF}/state", deploy.scene.remote_refs()["refs/heads/main"])
     error = refused(deploy, rendered({WEB: "a"})).diagnostic
@@ -333,6 +354,7 @@ class _Death(BaseException):
     """The process ends here."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["after publication commit", "after publication push"])
 def test_after_a_crash_the_next_publication_continues_from_the_existing_state(deploy: DeployBranch, where: str) -> None:
     deploy.publish(rendered({WEB: "a"}))
@@ -369,6 +391,7 @@ def test_the_published_tree_is_known_offline(deploy: DeployBranch) -> None:
     assert (found.commit, found.index.files) == (commit, {WEB: digest("a")})
 
 
+@pytest.mark.slow
 def test_only_the_prefix_of_a_large_branch_is_read(deploy: DeployBranch) -> None:
     location = deploy.scene.folder / "large"
     deploy.scene.git("init", "-q", "-b", "deploy", str(location), cwd=deploy.scene.folder)

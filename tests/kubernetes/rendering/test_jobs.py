@@ -78,6 +78,7 @@ def test_scopes_and_warnings_survive_the_cache(here: Site) -> None:
     assert here.compile().warnings == warnings
 
 
+@pytest.mark.slow
 def test_committing_changes_nothing(here: Site) -> None:
     before = here.texts()
     here.commit()
@@ -106,6 +107,7 @@ def test_a_cache_that_lost_a_part_returns_the_same_tree(here: Site, namespace: s
     assert here.texts() == before
 
 
+@pytest.mark.slow
 def test_corrupt_records_are_ignored(here: Site) -> None:
     before = here.texts()
     keys = "select namespace, key from entries where namespace like 'releases/%'"

@@ -32,6 +32,7 @@ def site(tmp_path: Path, commit: str, path: str = "apps") -> Site:
     return Site(tmp_path / "site", {**files, "group.yaml": group})
 
 
+@pytest.mark.slow
 def test_releases_of_a_locked_commit_are_rendered_with_the_values_of_the_target(tmp_path: Path) -> None:
     _, commit = source(tmp_path / "shared")
     here = site(tmp_path, commit)

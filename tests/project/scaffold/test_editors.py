@@ -27,6 +27,7 @@ COMMAND = UNIT + "\n  command: a\n  "
 ENVIRONMENT = "apiVersion: gitops.nyl/v1\nkind: Environment\nmetadata: {name: a}\nspec: "
 
 
+@pytest.mark.slow
 def test_examples_and_starter_files_match_the_schema_before_templating() -> None:
     examples = [path for path in (ROOT / "examples").rglob("*.yaml") if path.parent.name != "templates"]
     paths = [*examples, *(ROOT / "nyl/project/scaffold").rglob("*.yaml")]
@@ -102,6 +103,7 @@ def test_schemas_are_written_for_invalid_settings(tmp_path: Path) -> None:
     assert SETTINGS_SCHEMA in write_schemas(tmp_path, "", DriverRegistry()).written
 
 
+@pytest.mark.slow
 def test_init_connects_a_project_in_a_subdirectory(tmp_path: Path) -> None:
     world = World(tmp_path)
     assert "git add . ../.vscode/settings.json &&" in world.nyl("init", "infra", cwd=world.root).stdout

@@ -26,6 +26,7 @@ def test_outputs_details_and_error_messages_are_omitted() -> None:
     assert "<code>nyl status -e production</code>" in page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("url", "linked"),
     [("https://ci.example/run/1", True), ("javascript://https://x", False), ("https://user:token@ci.example", False)],
@@ -34,11 +35,13 @@ def test_only_http_urls_without_credentials_appear(url: str, linked: bool) -> No
     assert (url in html_text(status(runs=(RecentRun("dev", NOW, "reconcile", "ci", runner=url),)))) == linked
 
 
+@pytest.mark.slow
 def test_an_unevaluated_unit_is_not_called_ready_to_run() -> None:
     page = html_text(status(section(unit("web", UnitState.READY, receipt="current"))))
     assert ("1 deployed unit unchecked" in page, "unit to run" in page) == (True, False)
 
 
+@pytest.mark.slow
 def test_a_local_page_suggests_local_commands() -> None:
     held = Diagnostic(Code.LEASE_HELD, "it is held", "wait")
     page = html_text(

@@ -184,6 +184,7 @@ def size(text: str) -> int:
     return max(len(text), len(text.encode()))
 
 
+@pytest.mark.slow
 def test_a_megabyte_of_output_for_each_of_300_units_keeps_every_row() -> None:
     wide = "名前 changes\n" * 80_000
     names = [f"unit-{number}" for number in range(300)]
@@ -194,6 +195,7 @@ def test_a_megabyte_of_output_for_each_of_300_units_keeps_every_row() -> None:
     page(text)
 
 
+@pytest.mark.slow
 def test_destroyed_and_replaced_resources_are_kept_when_native_plans_are_cut() -> None:
     wide = (
         "  ~ 名前 changes\n" * 10_000 + "  # disk.main must be replaced\n  # vm.old will be destroyed\n0 to destroy\n"
@@ -224,6 +226,7 @@ def test_600_names_of_63_characters_are_all_there() -> None:
     page(text)
 
 
+@pytest.mark.slow
 def test_leaving_units_come_before_others_when_not_even_names_have_room() -> None:
     gone = [f"g{number:03}-{'x' * 58}" for number in range(500)]
     others = [f"o{number:03}-{'x' * 58}" for number in range(999)]
@@ -237,6 +240,7 @@ def test_leaving_units_come_before_others_when_not_even_names_have_room() -> Non
     page(text)
 
 
+@pytest.mark.slow
 def test_a_thousand_environments_have_a_headline_of_all() -> None:
     sections = [section(unit("a", Action.EXECUTE), environment=f"{n:04}-{'e' * 58}") for n in range(1000)]
     text = markdown_text(Report(ReportKind.PLAN, tuple(sections)), NOWHERE)
@@ -246,6 +250,7 @@ def test_a_thousand_environments_have_a_headline_of_all() -> None:
     page(text)
 
 
+@pytest.mark.slow
 @given(st.integers(2_000, 30_000))
 def test_any_limit_is_kept_and_every_block_is_whole(limit: int) -> None:
     text = markdown_text(five(), NOWHERE, limit)
@@ -293,6 +298,7 @@ def hostile(text: str) -> Report:
     )
 
 
+@pytest.mark.slow
 @given(nasty_text)
 def test_hostile_texts_change_no_structure_and_nothing_of_them_is_live(text: str) -> None:
     context = MarkdownContext(text, text, f"https://x/ {text}", text)

@@ -200,6 +200,7 @@ def test_a_workflow_run_keeps_the_words_of_tools_and_people() -> None:
     assert comment_text(reconciled(failed, diagnostics=(diagnostic,)), CONTEXT).count(words) == 3
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(["```", "@me", "</details>", "#1", "\n", " ", "x", "<!--"]), max_size=6).map("".join))
 def test_texts_that_differ_between_environments_stay_text(text: str) -> None:
     def tool_output(value: str) -> UnitReport:

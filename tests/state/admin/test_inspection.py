@@ -20,6 +20,7 @@ def observe_only(session: Session) -> None:
     session.release()
 
 
+@pytest.mark.slow
 def test_state_reads_as_of_a_commit_of_either_ref(world: World, alice: Runner) -> None:
     alice.reconcile("database", host="first")
     first = world.refs()
@@ -49,6 +50,7 @@ def test_a_revision_that_is_not_a_state_is_rejected(alice: Runner) -> None:
     assert caught.value.diagnostic.code is Code.SOURCE_MISSING
 
 
+@pytest.mark.slow
 def test_history_lists_each_transition_once_newest_first(alice: Runner) -> None:
     first = alice.reconcile("database").run.run
     entries = history(alice.store.access, alice.store.read())
@@ -72,6 +74,7 @@ def artifacts(session: Session, *names: str) -> None:
     session.release()
 
 
+@pytest.mark.slow
 def test_artifacts_are_stored_next_to_their_receipt_and_removed_with_it(world: World, alice: Runner) -> None:
     artifacts(alice.take(), "plan", "a/b.yaml")
     snapshot = alice.store.read()
@@ -85,6 +88,7 @@ def test_artifacts_are_stored_next_to_their_receipt_and_removed_with_it(world: W
     )
 
 
+@pytest.mark.slow
 def test_an_artifact_that_was_edited_is_not_trusted(world: World, alice: Runner) -> None:
     artifacts(alice.take(), "plan")
     world.edit(LOCATION.observed_ref, "observed/units/database/artifacts/plan.yaml", "name: other\n")
@@ -94,6 +98,7 @@ def test_an_artifact_that_was_edited_is_not_trusted(world: World, alice: Runner)
     assert caught.value.diagnostic.code is Code.STATE_CORRUPT
 
 
+@pytest.mark.slow
 def test_raw_documents_are_what_is_stored(alice: Runner) -> None:
     alice.reconcile("database")
     documents = raw_documents(alice.store.access, alice.store.read())
@@ -110,6 +115,7 @@ def problems(runner: Runner) -> list[str]:
     return [problem.diagnostic.message for problem in check(runner.store.access).problems]
 
 
+@pytest.mark.slow
 def test_state_that_runs_wrote_is_in_order(alice: Runner) -> None:
     alice.reconcile("a", "database")
     alice.reconcile("a", "database", host="new")
@@ -130,6 +136,7 @@ def test_shared_state_is_in_order(world: World) -> None:
     assert not check(second.store.access).problems
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ref", "path", "content", "expected"),
     [
@@ -171,6 +178,7 @@ def test_a_break_that_is_recorded_twice_is_reported(alice: Runner) -> None:
     assert any("repeats the lease break" in problem for problem in problems(alice))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ref", "path"),
     [

@@ -42,6 +42,7 @@ def test_a_rejected_runner_leaves_nothing_behind(world: World, alice: Runner, bo
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_of_runners_that_start_in_the_same_instant_one_wins(world: World, alice: Runner) -> None:
     runners = [world.runner(f"runner{number}") for number in range(4)]
     won: list[Session] = []
@@ -81,6 +82,7 @@ def test_a_run_ref_is_enough_to_hold_the_environment(world: World, alice: Runner
     assert session.run.run in refusal(bob).diagnostic.message
 
 
+@pytest.mark.slow
 def test_a_waiting_runner_gets_the_lease_when_it_is_released(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     bob.clock.on_sleep = lambda: bob.clock.slept > 2 and session.release()  # type: ignore[func-returns-value]
@@ -99,12 +101,14 @@ def test_a_cancelled_runner_waits_no_longer(world: World, alice: Runner, bob: Ru
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_a_waiting_runner_gives_up_at_its_timeout(alice: Runner, bob: Runner) -> None:
     alice.take()
     assert refusal(bob, timedelta(seconds=30)).diagnostic.code is Code.LEASE_HELD
     assert 29.9 < bob.clock.slept < 30.1
 
 
+@pytest.mark.slow
 def test_a_deadline_is_counted_from_when_the_lease_was_taken(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     bob.clock.on_sleep = lambda: bob.clock.slept > 5 and session.release()  # type: ignore[func-returns-value]
@@ -113,6 +117,7 @@ def test_a_deadline_is_counted_from_when_the_lease_was_taken(alice: Runner, bob:
     assert taken.lease.taken_at == bob.clock.now()
 
 
+@pytest.mark.slow
 def test_an_expired_run_with_results_must_be_imported_first(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(Batch(starting={"database": desired("database")}))
     before = world.refs()
@@ -130,6 +135,7 @@ def test_an_expired_run_that_recorded_nothing_is_replaced(world: World, alice: R
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_run_whose_empty_lease_was_replaced_has_lost_it(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     bob.clock.instant += timedelta(hours=2)
@@ -139,6 +145,7 @@ def test_a_run_whose_empty_lease_was_replaced_has_lost_it(alice: Runner, bob: Ru
     assert caught.value.diagnostic.code is Code.LEASE_LOST
 
 
+@pytest.mark.slow
 def test_a_cancelled_run_must_be_imported_first(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(Batch(starting={"database": desired("database")}))
@@ -153,6 +160,7 @@ def test_missing_state_names_the_command_and_leaves_nothing(world: World) -> Non
     assert not world.names()
 
 
+@pytest.mark.slow
 def test_state_that_cannot_be_trusted_leaves_no_lease(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     world.edit(LOCATION.observed_ref, "observed/units/database.yaml", "apiVersion: gitops.nyl/v1\nkind: Obs")
@@ -160,6 +168,7 @@ def test_state_that_cannot_be_trusted_leaves_no_lease(world: World, alice: Runne
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_an_operation_continues_after_one_that_crashed_before_its_release(alice: Runner, bob: Runner) -> None:
     crashed = alice.take()
     crashed.checkpoint(Batch(starting={"database": desired("database")}))
@@ -173,6 +182,7 @@ def test_a_run_ref_that_cannot_be_read_leaves_no_lease(world: World, alice: Runn
     assert world.names() - STATE == {"refs/nyl/dev/runs/01a1"}
 
 
+@pytest.mark.slow
 def test_state_of_another_environment_is_not_treated_as_ours(alice: Runner, world: World) -> None:
     alice.reconcile("database")
     other = world.runner("bob", environment="prod")

@@ -74,6 +74,7 @@ def test_a_conclusion_whose_response_is_lost_is_found_to_have_landed(world: Worl
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_conclusion_follows_others_who_wrote_elsewhere(world: World, alice: Runner) -> None:
     wire = Wire(alice)
     session = short(alice)
@@ -83,6 +84,7 @@ def test_a_conclusion_follows_others_who_wrote_elsewhere(world: World, alice: Ru
     assert alice.store.read().observed.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_conclusion_on_state_that_moved_is_decided_again(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     session = short(alice)
@@ -95,6 +97,7 @@ def test_a_conclusion_on_state_that_moved_is_decided_again(world: World, alice: 
     assert alice.store.read().observed.keys() == {"other"}
 
 
+@pytest.mark.slow
 def test_a_rejected_conclusion_leaves_no_lease_and_no_partial_state(world: World, alice: Runner) -> None:
     session = short(alice)
     before = world.refs()[LOCATION.observed_ref]
@@ -106,6 +109,7 @@ def test_a_rejected_conclusion_leaves_no_lease_and_no_partial_state(world: World
     assert world.refs()[LOCATION.observed_ref] == before
 
 
+@pytest.mark.slow
 def test_a_conclusion_of_a_broken_operation_writes_nothing(world: World, alice: Runner, bob: Runner) -> None:
     session = short(alice)
     before = {ref: world.refs()[ref] for ref in STATE}
@@ -116,6 +120,7 @@ def test_a_conclusion_of_a_broken_operation_writes_nothing(world: World, alice: 
     assert {ref: world.refs()[ref] for ref in STATE} == before
 
 
+@pytest.mark.slow
 def test_an_import_without_a_run_ref_consumes_in_the_same_push(world: World, alice: Runner) -> None:
     dead(alice)
     wire = Wire(alice)
@@ -125,6 +130,7 @@ def test_an_import_without_a_run_ref_consumes_in_the_same_push(world: World, ali
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_run_ref", [True, False])
 def test_a_retired_run_stays_as_evidence_until_nothing_needs_it(
     world: World, alice: Runner, keeps_run_ref: bool
@@ -151,6 +157,7 @@ def end(session: Session, change: Transition, keeps_run_ref: bool) -> None:
         session.conclude(change)
 
 
+@pytest.mark.slow
 def test_evidence_of_a_run_that_is_retired_again_is_brought_forward(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -167,6 +174,7 @@ def test_evidence_of_a_run_that_is_retired_again_is_brought_forward(world: World
     assert kept.checkpoints == {"database": Checkpoint(observed("database"))}
 
 
+@pytest.mark.slow
 def test_a_run_ref_that_moved_since_it_was_read_stays(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -179,6 +187,7 @@ def test_a_run_ref_that_moved_since_it_was_read_stays(world: World, alice: Runne
     assert world.names() == {*STATE, f"refs/nyl/dev/runs/{session.run.run}"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("retired", [True, False])
 def test_leftovers_of_a_crash_after_a_landing_are_cleaned_up_by_any_run(
     world: World, alice: Runner, bob: Runner, retired: bool
@@ -193,6 +202,7 @@ def test_leftovers_of_a_crash_after_a_landing_are_cleaned_up_by_any_run(
     assert world.names() == STATE | ({evidence_of(run)} if retired else set())
 
 
+@pytest.mark.slow
 def test_a_late_result_after_a_crashed_landing_is_not_tidied(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -207,6 +217,7 @@ def test_a_late_result_after_a_crashed_landing_is_not_tidied(world: World, alice
     assert short(bob, imports=True).snapshot.runs.keys() == {session.run.run}
 
 
+@pytest.mark.slow
 def test_unreadable_evidence_does_not_block(world: World, alice: Runner) -> None:
     world.edit(evidence_of("01a1"), "run.yaml", "kind: [")
     alice.reconcile("database")
@@ -217,6 +228,7 @@ def test_unreadable_evidence_does_not_block(world: World, alice: Runner) -> None
     assert caught.value.diagnostic.code is Code.STATE_CORRUPT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", [True, False])
 def test_an_unapplied_hold_outlives_operations_that_import_nothing(world: World, alice: Runner, write: bool) -> None:
     hold(world, "01a1")
@@ -226,6 +238,7 @@ def test_an_unapplied_hold_outlives_operations_that_import_nothing(world: World,
     assert short(alice, imports=True).snapshot.dead_holds.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_evidence_is_removed_even_with_nothing_to_write(world: World, alice: Runner) -> None:
     dead(alice)
     session = short(alice, imports=True)

@@ -51,6 +51,7 @@ def crash(runner: Runner, point: str, kill: list[str]) -> None:
     faults.install(None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["before push of lease", "after push of lease", "before push of checkpoints"])
 def test_a_run_killed_before_anything_started_does_not_block(
     world: World, alice: Runner, bob: Runner, kill: list[str], point: str
@@ -73,6 +74,7 @@ def test_a_run_killed_while_units_run_leaves_them_on_its_run_ref(
     assert left.record.executing.keys() == left.desired.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_run_killed_before_its_transition_leaves_its_results(
     world: World, alice: Runner, bob: Runner, kill: list[str]
 ) -> None:
@@ -82,6 +84,7 @@ def test_a_run_killed_before_its_transition_leaves_its_results(
     assert not bob.store.read().observed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["after push of results", "before push of release", "after push of release"])
 def test_a_run_killed_after_its_transition_does_not_block(
     world: World, alice: Runner, bob: Runner, kill: list[str], point: str

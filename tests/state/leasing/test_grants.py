@@ -26,6 +26,7 @@ def hand_over(world: World, prod: Runner) -> RunRequest:
     return request
 
 
+@pytest.mark.slow
 def test_a_busy_lease_does_not_prevent_the_release(world: World, prod: Runner) -> None:
     holder = prod.take()
     request = hand_over(world, prod)
@@ -42,6 +43,7 @@ def test_the_lease_of_a_run_that_never_starts_is_withdrawn(world: World, prod: R
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_a_lost_response_still_hands_over(world: World, prod: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     push = Remote.push
 

@@ -24,6 +24,7 @@ def send(runner: Runner, session: Session, unit: str = "database") -> bool:
     return runner.store.send_holds(session.run.run, {unit: HOLD}, IDENTITY, runner.store.access.look())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [Batch(), Batch(starting={"other": desired("other")})])
 def test_a_live_run_reads_the_hold_before_it_starts_the_unit(alice: Runner, bob: Runner, before: Batch) -> None:
     session = alice.take()
@@ -33,6 +34,7 @@ def test_a_live_run_reads_the_hold_before_it_starts_the_unit(alice: Runner, bob:
     assert "database" not in session.run.executing
 
 
+@pytest.mark.slow
 def test_holds_of_several_units_and_names_arrive(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     names = ["database", "a/b", "..", "é.yaml"]
@@ -48,6 +50,7 @@ def test_sending_takes_three_round_trips(alice: Runner, bob: Runner) -> None:
     assert calls == ["fetch", "push", "fetch"]
 
 
+@pytest.mark.slow
 def test_a_run_that_changes_nothing_still_hears_a_hold_before_it_ends(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     assert send(bob, session)
@@ -65,6 +68,7 @@ def land(runner: Runner, session: Session) -> None:
     session.commit(transition(session, "database"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "end", [lambda _, session: session.release(), lambda _, session: session.cancel(), expire, land]
 )
@@ -84,6 +88,7 @@ def test_an_operation_without_a_run_ref_gets_no_hold(world: World, alice: Runner
     assert not send(bob, session)
 
 
+@pytest.mark.slow
 def test_a_broken_run_gets_no_hold(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     bob.store.break_lease(IDENTITY, "gone")
@@ -121,6 +126,7 @@ def test_a_live_lease_is_broken_with_who_did_it_and_why(alice: Runner, bob: Runn
     assert bob.store.read().lease == lease
 
 
+@pytest.mark.slow
 def test_the_holder_of_a_broken_lease_can_write_nothing_more(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     broken(bob)
@@ -129,12 +135,14 @@ def test_the_holder_of_a_broken_lease_can_write_nothing_more(alice: Runner, bob:
     assert caught.value.diagnostic.code is Code.LEASE_LOST
 
 
+@pytest.mark.slow
 def test_a_lease_past_its_deadline_can_be_broken_too(alice: Runner, bob: Runner) -> None:
     session = alice.take()
     bob.clock.instant += timedelta(hours=2)
     assert broken(bob) == session.run.run
 
 
+@pytest.mark.slow
 def test_a_live_run_whose_lease_is_deleted_gets_a_broken_one(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     world.edit(LEASE, "unused", None)
@@ -143,6 +151,7 @@ def test_a_live_run_whose_lease_is_deleted_gets_a_broken_one(world: World, alice
     assert LEASE in world.names()
 
 
+@pytest.mark.slow
 def test_a_free_lease_cannot_be_broken(alice: Runner, world: World) -> None:
     before = world.refs()
     assert alice.store.break_lease(IDENTITY, "habit") is None
@@ -151,6 +160,7 @@ def test_a_free_lease_cannot_be_broken(alice: Runner, world: World) -> None:
     assert world.refs().keys() == before.keys()
 
 
+@pytest.mark.slow
 def test_a_lease_that_was_broken_before_is_not_broken_again(alice: Runner, bob: Runner) -> None:
     alice.take()
     broken(bob)
@@ -171,6 +181,7 @@ def released(runner: Runner) -> tuple[str, ...]:
     return runner.store.release_broken(runner.request(imports=True, keeps_run_ref=False))
 
 
+@pytest.mark.slow
 def test_a_broken_lease_is_removed_when_its_runs_state_is_deleted(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(Batch(starting={"database": desired("database")}))
@@ -188,6 +199,7 @@ def test_a_broken_lease_is_removed_when_its_runs_state_is_deleted(world: World, 
     assert bob.store.take(bob.request(imports=True)).snapshot.runs.keys() == {session.run.run}
 
 
+@pytest.mark.slow
 def test_the_break_of_a_run_that_left_nothing_outlives_its_lease(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.store.take(alice.request(operation="hold", keeps_run_ref=False))
     broken(bob, "hangs")
@@ -201,6 +213,7 @@ def test_the_break_of_a_run_that_left_nothing_outlives_its_lease(world: World, a
     assert [break_.reason for break_ in unrecorded_breaks(imported.lease, imported.runs)] == ["hangs"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("started", [True, False])
 def test_a_holder_that_is_alive_after_all_saves_its_results_next_to_the_break(
     alice: Runner, bob: Runner, started: bool
@@ -227,6 +240,7 @@ def test_a_state_is_not_reinitialised_under_a_held_lease(world: World, alice: Ru
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_only_a_broken_lease_is_released(world: World, alice: Runner, bob: Runner) -> None:
     assert released(bob) == ()
     alice.take()
@@ -236,6 +250,7 @@ def test_only_a_broken_lease_is_released(world: World, alice: Runner, bob: Runne
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_a_lease_that_the_remote_keeps_is_not_called_released(world: World, alice: Runner, bob: Runner) -> None:
     alice.take()
     broken(bob)
@@ -251,6 +266,7 @@ def test_a_lease_that_the_remote_keeps_is_not_called_released(world: World, alic
     assert LEASE not in world.names()
 
 
+@pytest.mark.slow
 def test_a_lease_that_moves_at_every_try_is_contended(world: World, alice: Runner, bob: Runner) -> None:
     alice.take()
     moves = f"git -c user.name=x -c user.email=x@y commit-tree {LEASE}^{{tree}} -p {LEASE} -m again"
@@ -263,6 +279,7 @@ def test_a_lease_that_moves_at_every_try_is_contended(world: World, alice: Runne
     assert caught.value.diagnostic.code is Code.STATE_CONTENDED
 
 
+@pytest.mark.slow
 def test_a_broken_lease_is_removed_although_its_run_ref_moves(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(Batch(starting={"database": desired("database")}))
@@ -272,6 +289,7 @@ def test_a_broken_lease_is_removed_although_its_run_ref_moves(world: World, alic
     assert LEASE not in world.names()
 
 
+@pytest.mark.slow
 def test_the_break_of_a_killed_importer_is_removed_once_its_lease_expired(
     world: World, alice: Runner, bob: Runner
 ) -> None:

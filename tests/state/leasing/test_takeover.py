@@ -71,6 +71,7 @@ def refusal(call: Callable[[], object]) -> NylError:
     return caught.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("die", [dead, expired])
 def test_an_importer_takes_over_from_a_dead_run_and_the_transition_removes_its_refs(
     world: World, alice: Runner, die: Callable[[Runner], str]
@@ -91,6 +92,7 @@ def test_taking_over_takes_as_few_round_trips_as_a_run_without_changes(alice: Ru
     assert network == ["push", "fetch", "push"]
 
 
+@pytest.mark.slow
 def test_unconsumed_refs_are_kept(world: World, alice: Runner) -> None:
     run = dead(alice)
     session = importer(alice)
@@ -99,6 +101,7 @@ def test_unconsumed_refs_are_kept(world: World, alice: Runner) -> None:
     assert world.names() - STATE == {f"refs/nyl/dev/runs/{run}"}
 
 
+@pytest.mark.slow
 def test_a_run_reports_what_it_read_and_whom_it_followed(alice: Runner) -> None:
     first = expired(alice)
     session = importer(alice)
@@ -108,6 +111,7 @@ def test_a_run_reports_what_it_read_and_whom_it_followed(alice: Runner) -> None:
     assert record.read_observed == session.snapshot.observed_commit
 
 
+@pytest.mark.slow
 def test_a_broken_lease_is_rejected_to_everyone_but_importers(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -119,6 +123,7 @@ def test_a_broken_lease_is_rejected_to_everyone_but_importers(world: World, alic
     assert importer(bob).snapshot.runs.keys() == {session.run.run}
 
 
+@pytest.mark.slow
 def test_a_waiter_gets_a_broken_lease_once_it_is_imported(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     break_lease(world, alice)
@@ -133,6 +138,7 @@ def test_a_waiter_gets_a_broken_lease_once_it_is_imported(world: World, alice: R
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_taken_over_break_stays_in_the_lease_until_it_is_recorded(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     broken = break_lease(world, alice)
@@ -144,6 +150,7 @@ def test_a_taken_over_break_stays_in_the_lease_until_it_is_recorded(world: World
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [Session.release, Session.cancel, Session.abandon])
 def test_an_importer_that_ends_without_a_transition_puts_the_broken_lease_back(
     world: World, alice: Runner, bob: Runner, end: Callable[[Session], object]
@@ -162,6 +169,7 @@ def test_an_importer_that_ends_without_a_transition_puts_the_broken_lease_back(
     assert refusal(bob.take).diagnostic.code is Code.LEASE_BROKEN
 
 
+@pytest.mark.slow
 def test_a_cancelled_importer_leaves_its_results_next_to_the_broken_lease(
     world: World, alice: Runner, bob: Runner
 ) -> None:
@@ -174,6 +182,7 @@ def test_a_cancelled_importer_leaves_its_results_next_to_the_broken_lease(
     assert importer(bob).snapshot.runs.keys() == {first.run.run, second.run.run}
 
 
+@pytest.mark.slow
 def test_breaks_add_up_until_one_transition_records_them(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     first = break_lease(world, alice)
@@ -186,6 +195,7 @@ def test_breaks_add_up_until_one_transition_records_them(world: World, alice: Ru
     assert breaks_of(lease_of(bob)) == (first, second)
 
 
+@pytest.mark.slow
 def test_the_break_of_a_killed_importer_survives_in_its_expired_lease(world: World, alice: Runner, bob: Runner) -> None:
     run = alice.take()
     run.checkpoint(START_DATABASE)
@@ -198,6 +208,7 @@ def test_the_break_of_a_killed_importer_survives_in_its_expired_lease(world: Wor
     assert session.snapshot.runs.keys() == {run.run.run}
 
 
+@pytest.mark.slow
 def test_a_runner_that_cannot_read_state_puts_the_broken_lease_back(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     broken = break_lease(world, alice)
@@ -208,6 +219,7 @@ def test_a_runner_that_cannot_read_state_puts_the_broken_lease_back(world: World
     assert alice.store.access.coordination.lease(commit).broken == broken
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_run_ref", [True, False], ids=["a run", "a short operation"])
 def test_a_broken_lease_of_a_holder_that_left_nothing_must_still_be_recorded(
     world: World, alice: Runner, bob: Runner, *, keeps_run_ref: bool
@@ -228,6 +240,7 @@ def test_a_broken_lease_of_a_holder_that_left_nothing_must_still_be_recorded(
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_run_whose_lease_was_broken_saves_late_results_that_are_imported_next(
     world: World, alice: Runner, bob: Runner
 ) -> None:
@@ -242,6 +255,7 @@ def test_a_run_whose_lease_was_broken_saves_late_results_that_are_imported_next(
     assert left[session.run.run].checkpoints.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_run_ref_that_was_consumed_is_made_again_for_late_results(world: World, alice: Runner, bob: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -252,6 +266,7 @@ def test_a_run_ref_that_was_consumed_is_made_again_for_late_results(world: World
     assert importer(bob).snapshot.runs[session.run.run].checkpoints.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_consumer_without_changes_removes_the_refs_too(world: World, alice: Runner) -> None:
     dead(alice)
     session = importer(alice)
@@ -259,6 +274,7 @@ def test_a_consumer_without_changes_removes_the_refs_too(world: World, alice: Ru
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_takeover_works_although_every_response_is_lost(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     broken = break_lease(world, alice)
@@ -269,6 +285,7 @@ def test_a_takeover_works_although_every_response_is_lost(world: World, alice: R
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_break_is_restored_although_the_response_is_lost(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     broken = break_lease(world, alice)
@@ -279,6 +296,7 @@ def test_a_break_is_restored_although_the_response_is_lost(world: World, alice: 
     assert lease_of(alice).broken == broken
 
 
+@pytest.mark.slow
 def test_of_importers_that_race_for_a_broken_lease_one_wins(world: World, alice: Runner, bob: Runner) -> None:
     alice.take().checkpoint(START_DATABASE)
     broken = break_lease(world, alice)

@@ -151,6 +151,7 @@ def test_a_killed_sender_does_not_block(world: World, alice: Runner, bob: Runner
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["before push of break", "after push of break"])
 def test_a_break_that_is_killed_is_made_or_not(world: World, alice: Runner, bob: Runner, point: str) -> None:
     alice.take()

@@ -316,6 +316,7 @@ PLAIN = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(), PLAIN, max_size=4))
 def test_any_outputs_read_back_exactly(outputs: Mapping[str, Any]) -> None:
     document = ObservedUnit(identity("database"), replace(receipt(), outputs=outputs))

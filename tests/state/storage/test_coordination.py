@@ -29,12 +29,14 @@ def large_run(alice, monkeypatch):
     return session.run.run
 
 
+@pytest.mark.slow
 def test_latest_results_are_read_from_all_parts(alice, large_run):
     run = alice.store.read().runs[large_run]
     assert run.desired == {name: desired(name) for name in "abcd"}
     assert run.checkpoints == {name: Checkpoint(observed(name)) for name in "abcd"}
 
 
+@pytest.mark.slow
 def test_reader_without_support_for_parts_rejects_the_run(alice, large_run, monkeypatch):
     monkeypatch.setattr(coordination, "merge_parts", dict)
     with pytest.raises(NylError, match="has apiVersion"):

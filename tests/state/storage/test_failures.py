@@ -82,6 +82,7 @@ def error_of(call: Callable[[], object]) -> NylError:
 # Answers that get lost
 
 
+@pytest.mark.slow
 def test_a_run_works_although_every_response_is_lost(world: World, alice: Runner, wire: Wire) -> None:
     wire.lose_responses = True
     session = alice.take()
@@ -93,6 +94,7 @@ def test_a_run_works_although_every_response_is_lost(world: World, alice: Runner
     assert alice.store.read().observed.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_cancelled_run_whose_responses_are_lost_ends_once(world: World, alice: Runner, wire: Wire) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -120,6 +122,7 @@ def test_a_rejected_lease_names_ref_text_and_setting(world: World, alice: Runner
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_runs_that_start_and_finish_while_the_lease_is_pushed_are_not_a_rejection(
     world: World, alice: Runner, bob: Runner, wire: Wire
 ) -> None:
@@ -132,6 +135,7 @@ def test_runs_that_start_and_finish_while_the_lease_is_pushed_are_not_a_rejectio
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_hidden_lease_is_detected(world: World, alice: Runner, bob: Runner) -> None:
     bob.take()
     git(world.origin, "config", "uploadpack.hideRefs", "refs/nyl")
@@ -147,6 +151,7 @@ def test_a_rejected_run_ref_leaves_no_lease(world: World, alice: Runner) -> None
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_rejected_state_ref_leaves_a_finished_run_and_no_lease(world: World, alice: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -163,6 +168,7 @@ def test_a_rejected_state_ref_leaves_a_finished_run_and_no_lease(world: World, a
     assert "refs/nyl/dev/lease" not in world.names()
 
 
+@pytest.mark.slow
 def test_results_of_the_last_wave_survive_a_rejected_state_ref(world: World, alice: Runner) -> None:
     session = alice.take()
     world.hook("update", REFUSE.format(ref=LOCATION.observed_ref))
@@ -197,6 +203,7 @@ def test_a_remote_without_atomic_pushes_is_rejected(world: World, alice: Runner)
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_ref_that_leaves_no_room_for_the_lease_is_reported(world: World, alice: Runner) -> None:
     world.edit("refs/nyl/dev", "x", "x")
     error = error_of(alice.take)
@@ -213,6 +220,7 @@ def test_a_branch_prefix_takes_leases_where_custom_refs_are_rejected(world: Worl
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_leases_move_forward_only(world: World, alice: Runner) -> None:
     alice.git(f"--git-dir={world.origin}", "config", "receive.denyNonFastForwards", "true")
     alice.reconcile("database")
@@ -227,6 +235,7 @@ def broken(world: World, runner: Runner) -> None:
     world.edit("refs/nyl/dev/lease", "lease.yaml", world.file("refs/nyl/dev/lease", "lease.yaml") + "# broken\n")
 
 
+@pytest.mark.slow
 def test_a_lost_lease_saves_results_only_on_the_run_ref(world: World, alice: Runner) -> None:
     session = alice.take()
     session.checkpoint(START_DATABASE)
@@ -250,6 +259,7 @@ def test_a_lost_run_ref_is_recreated_with_what_was_not_imported(world: World, al
     assert alice.store.read().runs[session.run.run].record.state is RunState.FINISHED
 
 
+@pytest.mark.slow
 def test_a_lost_lease_lands_no_transition(world: World, alice: Runner) -> None:
     session = alice.take()
     before = {ref: world.refs()[ref] for ref in STATE}
@@ -259,6 +269,7 @@ def test_a_lost_lease_lands_no_transition(world: World, alice: Runner) -> None:
     assert {ref: world.refs()[ref] for ref in STATE} == before
 
 
+@pytest.mark.slow
 def test_a_deleted_run_ref_of_a_holder_is_made_again(world: World, alice: Runner) -> None:
     session = alice.take()
     alice.git("push", "-q", str(world.origin), f":refs/nyl/dev/runs/{session.run.run}")
@@ -289,6 +300,7 @@ def hold(world: World, run: str) -> None:
     world.edit(f"refs/nyl/dev/signals/{run}", "holds/database.yaml", HOLD)
 
 
+@pytest.mark.slow
 def test_a_hold_sent_before_the_first_start_is_read(world: World, alice: Runner) -> None:
     session = alice.take()
     hold(world, session.run.run)
@@ -296,6 +308,7 @@ def test_a_hold_sent_before_the_first_start_is_read(world: World, alice: Runner)
     assert not session.run.executing
 
 
+@pytest.mark.slow
 def test_a_hold_sent_between_batches_is_read_before_the_next_start(world: World, alice: Runner, wire: Wire) -> None:
     session = alice.take()
     other = Batch(starting={"other": desired("other")})
@@ -305,6 +318,7 @@ def test_a_hold_sent_between_batches_is_read_before_the_next_start(world: World,
     assert session.run.executing.keys() == {"other"}
 
 
+@pytest.mark.slow
 def test_a_batch_without_changes_is_one_push(alice: Runner, wire: Wire) -> None:
     session = alice.take()
     before = wire.pushes, wire.fetches
@@ -313,6 +327,7 @@ def test_a_batch_without_changes_is_one_push(alice: Runner, wire: Wire) -> None:
     assert (wire.pushes - before[0], wire.fetches - before[1]) == (2, 0)
 
 
+@pytest.mark.slow
 def test_a_release_deletes_the_signals_ref(world: World, alice: Runner) -> None:
     session = alice.take()
     hold(world, session.run.run)
@@ -332,6 +347,7 @@ def late_hold(world: World, session: Session) -> None:
     assert not released.ended
 
 
+@pytest.mark.slow
 def test_a_late_hold_is_written_in_another_transition(world: World, alice: Runner) -> None:
     session = alice.take()
     late_hold(world, session)
@@ -341,6 +357,7 @@ def test_a_late_hold_is_written_in_another_transition(world: World, alice: Runne
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_late_hold_whose_run_is_abandoned_stays_for_the_next_importer(world: World, alice: Runner) -> None:
     session = alice.take()
     late_hold(world, session)
@@ -353,6 +370,7 @@ def test_a_late_hold_whose_run_is_abandoned_stays_for_the_next_importer(world: W
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_hold_sent_to_a_run_that_is_cancelled_stays_with_it(world: World, alice: Runner) -> None:
     session = alice.take()
     hold(world, session.run.run)
@@ -366,6 +384,7 @@ def test_a_hold_sent_to_a_run_that_is_cancelled_stays_with_it(world: World, alic
 # Other writers
 
 
+@pytest.mark.slow
 def test_state_that_a_person_edited_is_decided_again(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     session = alice.take()
@@ -380,6 +399,7 @@ def test_state_that_a_person_edited_is_decided_again(world: World, alice: Runner
     assert alice.store.read().desired.keys() == {"database"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ref", "path", "reported"),
     [
@@ -413,6 +433,7 @@ def test_a_runner_that_cannot_look_after_its_push_leaves_nothing(world: World, a
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_a_transition_follows_others_who_wrote_elsewhere(world: World, alice: Runner, wire: Wire) -> None:
     session = alice.take()
     wire.before_push = lambda: world.edit(LOCATION.observed_ref, "other/state.yaml", "x: 1\n")
@@ -422,6 +443,7 @@ def test_a_transition_follows_others_who_wrote_elsewhere(world: World, alice: Ru
     assert alice.store.read().observed.keys() == {"database"}
 
 
+@pytest.mark.slow
 def test_a_transition_follows_writers_who_are_quicker_many_times(world: World, alice: Runner, wire: Wire) -> None:
     session = alice.take()
     for number in range(12):
@@ -433,6 +455,7 @@ def test_a_transition_follows_writers_who_are_quicker_many_times(world: World, a
     assert not wire.around_push
 
 
+@pytest.mark.slow
 def test_environments_on_one_ref_run_concurrently(world: World) -> None:
     shared = replace(LOCATION, desired_ref="refs/heads/state", observed_ref="refs/heads/state")
     first = world.runner("a", location=replace(shared, path="envs/dev")).init()
@@ -448,6 +471,7 @@ def test_environments_on_one_ref_run_concurrently(world: World) -> None:
     assert world.names() == {"refs/heads/state"}
 
 
+@pytest.mark.slow
 def test_rewritten_state_stops_every_command(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     seen = world.refs()[LOCATION.observed_ref]
@@ -459,6 +483,7 @@ def test_rewritten_state_stops_every_command(world: World, alice: Runner) -> Non
     assert world.names() == STATE
 
 
+@pytest.mark.slow
 def test_no_push_is_offered_over_a_copy_of_the_last_run(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     origin = partial(alice.git, f"--git-dir={world.origin}", "-c", "user.name=a", "-c", "user.email=a@example.com")
@@ -470,6 +495,7 @@ def test_no_push_is_offered_over_a_copy_of_the_last_run(world: World, alice: Run
     assert "git push" not in error.fix
 
 
+@pytest.mark.slow
 def test_no_push_is_offered_over_a_run_that_followed_a_reset(world: World, alice: Runner, bob: Runner) -> None:
     alice.reconcile("database")
     for ref in STATE:
@@ -486,6 +512,7 @@ def test_a_deleted_state_ref_is_not_a_first_run(world: World, alice: Runner) -> 
     assert error_of(alice.store.read).diagnostic.code is Code.STATE_DIVERGED
 
 
+@pytest.mark.slow
 def test_the_commands_in_the_messages_restore_deleted_state(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     before = world.refs()
@@ -498,6 +525,7 @@ def test_the_commands_in_the_messages_restore_deleted_state(world: World, alice:
     assert world.refs() == before
 
 
+@pytest.mark.slow
 def test_a_run_on_a_rewritten_state_lands_nothing(world: World, alice: Runner) -> None:
     alice.reconcile("database")
     session = alice.take()
@@ -506,6 +534,7 @@ def test_a_run_on_a_rewritten_state_lands_nothing(world: World, alice: Runner) -
     assert error.diagnostic.code is Code.STATE_DIVERGED
 
 
+@pytest.mark.slow
 def test_an_unreachable_remote_is_not_a_missing_state(world: World, alice: Runner) -> None:
     world.origin.rename(world.folder / "away.git")
     assert error_of(alice.store.read).diagnostic.code is Code.REMOTE_UNAVAILABLE

@@ -27,6 +27,7 @@ def test_spec_limits_match_those_of_a_file() -> None:
     assert exceeded_limit([[0] * 340_000] * 3) == "has more than 1,000,000 YAML nodes"
 
 
+@pytest.mark.slow
 def test_state_beyond_the_limits_of_a_file_opens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(yamlio, "NODE_LIMIT", 10)
     outputs = {"deep": nested(300), "long": [0] * 1000, "digits": -(10**4000)}

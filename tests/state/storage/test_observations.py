@@ -33,6 +33,7 @@ def warm(tmp_path: Path, world: World) -> Runner:
     return runner
 
 
+@pytest.mark.slow
 def test_observations_read_back_warm_and_cold(world: World, warm: Runner) -> None:
     found = {DRIFT: observation(), HEALTH: observation(kind=HEALTH, status="degraded")}
     observe(warm, found)  # type: ignore[arg-type]
@@ -40,6 +41,7 @@ def test_observations_read_back_warm_and_cold(world: World, warm: Runner) -> Non
         assert runner.store.read().observations == {"database": found}
 
 
+@pytest.mark.slow
 def test_an_observation_is_replaced_and_removed(warm: Runner) -> None:
     observe(warm, {DRIFT: observation(), HEALTH: observation(kind=HEALTH)})
     observe(warm, {DRIFT: observation(status="clean"), HEALTH: None})
@@ -56,6 +58,7 @@ def test_writing_only_observations_changes_only_the_observed_ref(world: World, w
     assert after.keys() == before.keys()
 
 
+@pytest.mark.slow
 def test_removing_a_unit_removes_all_its_files(world: World, warm: Runner) -> None:
     session = warm.take()
     plan = {"n": 1}
@@ -75,6 +78,7 @@ def test_removing_a_unit_removes_all_its_files(world: World, warm: Runner) -> No
         assert not [path for path in raw_documents(runner.store.access, snapshot) if "database" in path]
 
 
+@pytest.mark.slow
 def test_a_unit_whose_name_starts_with_a_removed_units_name_is_kept(warm: Runner) -> None:
     warm.reconcile("data", "database.old")
     observe(warm, {DRIFT: observation("database.old")}, "database.old")
@@ -86,6 +90,7 @@ def test_a_unit_whose_name_starts_with_a_removed_units_name_is_kept(warm: Runner
     assert snapshot.observations.keys() == {"database.old"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new"),
     [("type: drift", "type: weather"), ("name: database", "name: other"), ("environment: dev", "environment: prod")],

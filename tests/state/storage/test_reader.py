@@ -130,6 +130,7 @@ def test_environments_are_remembered_apart(tmp_path: Path) -> None:
     assert StateCache(cache, "prod").recall() == CachedState()
 
 
+@pytest.mark.slow
 def test_documents_that_a_run_wrote_are_read_without_parsing(warm: Runner) -> None:
     reading = Reading(warm)
     snapshot = reading.store.read()
@@ -137,6 +138,7 @@ def test_documents_that_a_run_wrote_are_read_without_parsing(warm: Runner) -> No
     assert reading.documents == 0
 
 
+@pytest.mark.slow
 def test_documents_are_read_again_without_parsing(tmp_path: Path, world: World, warm: Runner) -> None:
     other = world.runner("bob", cache=tmp_path / "bob.db")
     first, second = Reading(other), Reading(other)
@@ -145,6 +147,7 @@ def test_documents_are_read_again_without_parsing(tmp_path: Path, world: World, 
     assert second.documents == 0
 
 
+@pytest.mark.slow
 def test_of_what_another_runner_changed_only_that_is_parsed(world: World, warm: Runner) -> None:
     world.runner("bob").reconcile("queue")
     reading = Reading(warm)
@@ -152,6 +155,7 @@ def test_of_what_another_runner_changed_only_that_is_parsed(world: World, warm: 
     assert reading.documents == 3  # environment, desired and observed document
 
 
+@pytest.mark.slow
 def test_a_run_sees_its_writes_as_other_readers_do(world: World, warm: Runner) -> None:
     session = warm.take()
     change = transition(session, "database")
@@ -161,6 +165,7 @@ def test_a_run_sees_its_writes_as_other_readers_do(world: World, warm: Runner) -
     assert Reading(warm).store.read() == world.runner("bob").store.read()
 
 
+@pytest.mark.slow
 def test_an_edit_manually_of_a_known_document_is_checked(world: World, warm: Runner) -> None:
     path = "observed/units/database.yaml"
     document = warm.git("show", f"{warm.store.read().observed_commit}:{path}")
@@ -170,6 +175,7 @@ def test_an_edit_manually_of_a_known_document_is_checked(world: World, warm: Run
     assert caught.value.diagnostic.code is Code.STATE_CORRUPT
 
 
+@pytest.mark.slow
 def test_reading_an_artifact_collects_the_secret_that_its_receipt_locates(warm: Runner) -> None:
     artifacts, document = {"image": {"reference": "210987654321.ecr/app"}}, observed("database")
     assert document.receipt is not None

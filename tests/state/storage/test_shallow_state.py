@@ -20,6 +20,7 @@ def shallow_store(world: World, protocol: str = "2") -> StateStore:
     return StateStore(replace(runner.parts, fetcher=StateFetcher(omits_history=True)), "dev", LOCATION)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["0", "2"])
 def test_recovery_compares_with_the_state_that_a_dead_run_read(world: World, protocol: str) -> None:
     alice = world.initialised()
@@ -29,6 +30,7 @@ def test_recovery_compares_with_the_state_that_a_dead_run_read(world: World, pro
     assert store.changed_since(store.read(), read) == {"web"}
 
 
+@pytest.mark.slow
 def test_reading_the_last_commits_fetches_no_others(world: World) -> None:
     world.initialised()
     commits = [world.edit(LOCATION.observed_ref, "note", str(index)) for index in range(3)]

@@ -282,6 +282,7 @@ class Optimist(CommandDriver):
         return Removed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mishap", ToolFault)
 def test_an_outcome_that_a_driver_cannot_know_is_reported(tmp_path: Path, mishap: ToolFault) -> None:
     problems = interruption_problems(Optimist(), unit(ORDERLY), tmp_path)

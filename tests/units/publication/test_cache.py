@@ -48,6 +48,7 @@ def rendered(publisher: Publisher) -> bool:
     return any(each.startswith("rendering") for each in texts)
 
 
+@pytest.mark.slow
 def test_every_effective_input_is_reported_defaults_included(publisher: Publisher) -> None:
     assert publisher.complete().spec == {"target": "prod", "releases": {"platform/web": {"image": "none"}}}
     publisher.world.bind(FROM_UNIT).commit()
@@ -55,6 +56,7 @@ def test_every_effective_input_is_reported_defaults_included(publisher: Publishe
     assert publisher.complete().spec["releases"] == {"platform/web": {"image": "web@sha256:1"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "files",
     [
@@ -76,6 +78,7 @@ def test_a_result_is_cached_until_one_of_its_inputs_changes(publisher: Publisher
     assert not rendered(publisher)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "files",
     [
@@ -122,6 +125,7 @@ def test_other_values_are_another_question(publisher: Publisher) -> None:
     assert publisher.complete().fingerprint != response.fingerprint
 
 
+@pytest.mark.slow
 def test_state_of_the_publication_is_part_of_the_question(publisher: Publisher) -> None:
     publisher.world.bind(STATE).commit()
     assert publisher.complete().spec["releases"] == {"platform/web": {"image": "none"}}
@@ -133,6 +137,7 @@ def test_state_of_the_publication_is_part_of_the_question(publisher: Publisher) 
     assert recalled(publisher) == response
 
 
+@pytest.mark.slow
 def test_a_carry_file_is_part_of_the_cache_key_and_the_same_content_gives_the_same_result(publisher: Publisher) -> None:
     publisher.world.bind(CARRIED).write(".gitignore", ".nyl/\nbuild/\n").commit()
     publisher.world.write("build/images.json", json.dumps({"web": "a"}))

@@ -68,6 +68,7 @@ def test_it_keeps_its_promises() -> None:
     assert driver_problems(KubernetesPublicationDriver(), specs) == ()
 
 
+@pytest.mark.slow
 def test_it_looks_after_what_it_published(placed: tuple[Placed, ResolvedUnit], tmp_path: Path) -> None:
     driver, unit = placed
     (tmp_path / "checkout").mkdir()
@@ -75,6 +76,7 @@ def test_it_looks_after_what_it_published(placed: tuple[Placed, ResolvedUnit], t
     assert aftercare_problems(driver, unit, tmp_path / "checkout") == ()
 
 
+@pytest.mark.slow
 def test_it_keeps_its_secrets(placed: tuple[Placed, ResolvedUnit], tmp_path: Path) -> None:
     driver, unit = placed
     (tmp_path / "checkout").mkdir()

@@ -68,6 +68,7 @@ def test_a_slow_helm_ends_with_the_time_of_the_unit(publisher: Publisher) -> Non
     publishes(publisher)
 
 
+@pytest.mark.slow
 def test_a_remote_that_responds_too_late_gets_no_push(publisher: Publisher) -> None:
     completion, world = publisher.complete(), publisher.world
     slow = program(world.tmp / "upload-pack", 'sleep 1.5\nexec git-upload-pack "$@"')

@@ -1,3 +1,5 @@
+import pytest
+
 from nyl.units.outcomes import Planned, SectionKind
 from tests.support.kubernetes.publishing import Publisher
 from tests.support.worlds.publications import INDEX
@@ -10,6 +12,7 @@ def planned(publisher: Publisher) -> Planned:
     return found
 
 
+@pytest.mark.slow
 def test_added_changed_and_removed_files_are_listed(publisher: Publisher) -> None:
     first = planned(publisher)
     assert first.text.startswith("publish DeploymentTarget prod to prod on deploy of ")
@@ -22,6 +25,7 @@ def test_added_changed_and_removed_files_are_listed(publisher: Publisher) -> Non
     assert f"  - {SETTINGS}\n" in planned(publisher).text
 
 
+@pytest.mark.slow
 def test_an_empty_change_is_reported_with_a_separate_digest(publisher: Publisher) -> None:
     first = planned(publisher)
     publisher.publish()
@@ -32,6 +36,7 @@ def test_an_empty_change_is_reported_with_a_separate_digest(publisher: Publisher
     assert nothing.digest != first.digest
 
 
+@pytest.mark.slow
 def test_the_same_change_has_the_same_digest_for_any_owner(publisher: Publisher) -> None:
     first = planned(publisher)
     publisher.uid = ""
@@ -40,6 +45,7 @@ def test_the_same_change_has_the_same_digest_for_any_owner(publisher: Publisher)
     assert planned(publisher).digest != first.digest
 
 
+@pytest.mark.slow
 def test_manual_edits_and_conflicting_files_are_reported(publisher: Publisher) -> None:
     publisher.publish()
     publisher.world.by_hand({f"prod/{SETTINGS}": "edited"})
@@ -50,6 +56,7 @@ def test_manual_edits_and_conflicting_files_are_reported(publisher: Publisher) -
     assert f"  ! {SETTINGS}\n" in text
 
 
+@pytest.mark.slow
 def test_a_tree_of_which_only_the_index_changes_reports_it(publisher: Publisher) -> None:
     publisher.publish()
     publisher.world.write("group.yaml", (publisher.world.project / "group.yaml").read_text() + "# more\n").commit()
@@ -68,6 +75,7 @@ def test_a_plan_has_resource_actions_and_a_diff_without_secret_data(publisher: P
     assert "cnry" not in plan.text
 
 
+@pytest.mark.slow
 def test_objects_with_only_a_new_version_label_are_counted_and_their_diffs_come_last(publisher: Publisher) -> None:
     world = publisher.world
     labelled = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, labels: {helm.sh/chart: web-1.0.0}}\n"
@@ -81,6 +89,7 @@ def test_objects_with_only_a_new_version_label_are_counted_and_their_diffs_come_
     assert sum(section.lines for section in plan.sections) == plan.text.count("\n")
 
 
+@pytest.mark.slow
 def test_long_lists_are_cut_but_every_diff_is_shown(publisher: Publisher) -> None:
     objects = "".join(
         f"---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: c{number:03}}}\n" for number in range(150)

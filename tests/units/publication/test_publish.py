@@ -14,12 +14,14 @@ def drift(publisher: Publisher, artifact: object = None) -> str:
     return found.detail
 
 
+@pytest.mark.slow
 def test_a_tree_as_published_is_clean_whatever_is_next_to_it(publisher: Publisher) -> None:
     artifact = publisher.publish()
     publisher.world.by_hand({"README.md": "x", "prod/notes.txt": "y"})
     assert drift(publisher, artifact) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "reported"),
     [
@@ -34,6 +36,7 @@ def test_changes_to_the_tree_are_drift(publisher: Publisher, files: dict[str, st
     assert reported in drift(publisher, artifact)
 
 
+@pytest.mark.slow
 def test_a_branch_that_is_deleted_is_drift(publisher: Publisher) -> None:
     publisher.publish()
     publisher.world.git("update-ref", "-d", "refs/heads/deploy", cwd=publisher.world.origin)
@@ -46,6 +49,7 @@ def test_a_tree_that_another_owner_took_is_drift(publisher: Publisher) -> None:
     assert "is owned by a unit of prod" in drift(publisher, artifact)
 
 
+@pytest.mark.slow
 def test_another_index_with_the_same_files_is_drift(publisher: Publisher) -> None:
     artifact = publisher.publish()
     publisher.world.write("group.yaml", (publisher.world.project / "group.yaml").read_text() + "# more\n").commit()
@@ -53,6 +57,7 @@ def test_another_index_with_the_same_files_is_drift(publisher: Publisher) -> Non
     assert "is not the one that was published" in drift(publisher, artifact)
 
 
+@pytest.mark.slow
 def test_an_index_that_cannot_be_read_is_not_a_finding(publisher: Publisher) -> None:
     publisher.publish()
     publisher.world.by_hand({f"prod/{INDEX}": "no JSON"})

@@ -60,6 +60,7 @@ def test_a_tree_is_published_as_its_units_with_the_commit_and_the_digest_of_its_
     assert owner(publisher) == {"environment": "dev", "uid": UID}
 
 
+@pytest.mark.slow
 def test_an_unchanged_tree_makes_no_commit_and_keeps_its_artifact(publisher: Publisher) -> None:
     artifact = publisher.publish()
     publisher.world.by_hand({"README.md": "more"})
@@ -70,6 +71,7 @@ def test_an_unchanged_tree_makes_no_commit_and_keeps_its_artifact(publisher: Pub
     assert publisher.world.head() == head
 
 
+@pytest.mark.slow
 def test_foreign_files_are_kept_and_owned_files_are_removed_with_their_source(publisher: Publisher) -> None:
     publisher.world.by_hand({"README.md": "docs", "prod/notes.txt": "notes", ".github/workflows/ci.yml": "on: push"})
     publisher.publish()
@@ -80,6 +82,7 @@ def test_foreign_files_are_kept_and_owned_files_are_removed_with_their_source(pu
     assert f"prod/{SETTINGS}" not in files
 
 
+@pytest.mark.slow
 def test_warnings_of_the_rendering_are_warnings_of_the_unit(publisher: Publisher) -> None:
     secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: token}\nstringData: {token: x}\n"
     publisher.world.write(WEB, (publisher.world.project / WEB).read_text() + secret).commit()
@@ -108,6 +111,7 @@ def test_another_url_of_the_same_repository_leaves_no_former_tree(publisher: Pub
 # Ownership
 
 
+@pytest.mark.slow
 def test_an_unowned_tree_and_one_whose_owner_is_deleted_are_adopted(publisher: Publisher) -> None:
     publisher.world.nyl("publish-tree")
     assert owner(publisher) is None
@@ -118,6 +122,7 @@ def test_an_unowned_tree_and_one_whose_owner_is_deleted_are_adopted(publisher: P
     assert first != second
 
 
+@pytest.mark.slow
 def test_a_second_owner_is_rejected_while_the_first_one_exists(publisher: Publisher) -> None:
     head = publisher.publish()["commit"]
     other = replace(publisher, environment="prod", uid=OTHER, others={UID: Incarnation(True, "kubernetes")})
@@ -129,6 +134,7 @@ def test_a_second_owner_is_rejected_while_the_first_one_exists(publisher: Publis
     assert publisher.world.head() == head
 
 
+@pytest.mark.slow
 def test_an_owner_whose_state_cannot_be_read_counts_as_existing(publisher: Publisher) -> None:
     publisher.publish()
     unread = Incarnation(True, obstacle="its remote does not answer")
@@ -139,6 +145,7 @@ def test_an_owner_whose_state_cannot_be_read_counts_as_existing(publisher: Publi
 # What was changed manually
 
 
+@pytest.mark.slow
 def test_files_that_were_edited_are_rejected_by_name_and_written_over_by_a_repair(publisher: Publisher) -> None:
     publisher.publish()
     publisher.world.by_hand({f"prod/{SETTINGS}": "edited"})
@@ -158,6 +165,7 @@ def test_conflicting_unowned_files_are_never_overwritten(publisher: Publisher) -
     assert publisher.world.published() == "theirs"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["no JSON", '{"version": 2}', None])
 def test_an_index_that_cannot_be_used_or_is_missing_stops_the_publication(
     publisher: Publisher, text: str | None
@@ -179,6 +187,7 @@ def test_a_failed_publication_has_not_started(publisher: Publisher) -> None:
 # Races
 
 
+@pytest.mark.slow
 def test_a_publication_starts_over_on_the_new_head_where_it_was_outpaced(publisher: Publisher) -> None:
     source = on_first_look(publisher, lambda: publisher.world.by_hand({"README.md": "theirs"}))
     assert isinstance(publisher.execute(source=source), Succeeded)
@@ -193,6 +202,7 @@ def test_the_owner_is_checked_again_on_the_new_head(publisher: Publisher) -> Non
     assert "owned by unit prod/kubernetes" in failed(publisher.execute(source=source))
 
 
+@pytest.mark.slow
 def test_a_branch_that_moves_every_time_ends_the_tries(publisher: Publisher) -> None:
     clock = PatientClock()
     publisher.publish()
@@ -217,6 +227,7 @@ def declare_other_target(publisher: Publisher) -> None:
     publisher.world.write("other.yaml", f"{cluster}---\n{target}").commit()
 
 
+@pytest.mark.slow
 def test_two_publications_to_one_branch_both_land(publisher: Publisher) -> None:
     declare_other_target(publisher)
     other = replace(publisher, spec={"target": "other"}, uid=OTHER, opened=[], reported=[])
@@ -231,6 +242,7 @@ def test_two_publications_to_one_branch_both_land(publisher: Publisher) -> None:
     assert directories == ["other", "prod"]
 
 
+@pytest.mark.slow
 def test_publications_of_one_run_wait_for_each_other(publisher: Publisher) -> None:
     declare_other_target(publisher)
     source = publisher.source()
@@ -251,6 +263,7 @@ def test_publications_of_one_run_wait_for_each_other(publisher: Publisher) -> No
     assert len(publisher.opened) == len(outcomes)
 
 
+@pytest.mark.slow
 def test_state_that_moved_since_the_unit_was_resolved_makes_it_fail_for_now(publisher: Publisher) -> None:
     publisher.world.bind(STATE).commit()
     completion = publisher.complete()
@@ -262,6 +275,7 @@ def test_state_that_moved_since_the_unit_was_resolved_makes_it_fail_for_now(publ
     assert "region: a" in publisher.world.published()
 
 
+@pytest.mark.slow
 def test_bytes_of_a_state_file_that_changed_make_it_fail_for_now_too(publisher: Publisher) -> None:
     publisher.world.bind(STATE).commit()
     publisher.world.by_hand({"prod/state/images.json": '{"web": "a"}'})
@@ -270,6 +284,7 @@ def test_bytes_of_a_state_file_that_changed_make_it_fail_for_now_too(publisher: 
     assert "the tree's sources changed" in failed(publisher.execute(completion))
 
 
+@pytest.mark.slow
 def test_a_branch_that_declines_the_push_is_tried_again_by_the_next_run(publisher: Publisher) -> None:
     hook = publisher.world.origin / "hooks" / "pre-receive"
     hook.write_text(shell("echo not on a Friday >&2\nexit 1"))
@@ -282,6 +297,7 @@ def test_a_branch_that_declines_the_push_is_tried_again_by_the_next_run(publishe
     publisher.publish()
 
 
+@pytest.mark.slow
 def test_a_push_that_may_have_arrived_is_uncertain_and_the_next_one_continues_from_there(publisher: Publisher) -> None:
     bring_back = falls_silent(publisher.world.origin)
     outcome = publisher.execute()
@@ -295,6 +311,7 @@ def test_a_push_that_may_have_arrived_is_uncertain_and_the_next_one_continues_fr
 # Approvals
 
 
+@pytest.mark.slow
 def test_the_change_that_was_approved_is_the_one_that_is_published(publisher: Publisher) -> None:
     planned = publisher.plan()
     assert isinstance(planned, Planned)

@@ -41,6 +41,7 @@ def test_a_missing_permission_and_an_unreachable_cluster_are_warnings(bench, kub
         assert "check `live.context`" in warning(bench)
 
 
+@pytest.mark.slow
 def test_an_unexpected_error_is_a_warning(bench, monkeypatch):
     monkeypatch.setattr(bench.context, "run", lambda *_, **__: 1 / 0)
     assert "ZeroDivisionError" in warning(bench)

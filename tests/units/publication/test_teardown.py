@@ -37,6 +37,7 @@ def published(bench: TeardownBench) -> TeardownBench:
 # Phase one
 
 
+@pytest.mark.slow
 def test_phase_one_takes_the_applications_off_the_branch_and_nothing_else(published: TeardownBench) -> None:
     before = published.files
     response = published.down()
@@ -57,6 +58,7 @@ def test_phase_one_takes_the_applications_off_the_branch_and_nothing_else(publis
     assert "Nyl-Target: prod" in message
 
 
+@pytest.mark.slow
 def test_a_wait_changes_nothing_and_keeps_when_it_began(published: TeardownBench) -> None:
     first = published.down()
     head = published.branch.head
@@ -73,6 +75,7 @@ def test_without_applications_there_is_nothing_to_wait_for(bench: TeardownBench)
     assert bench.files == frozenset()
 
 
+@pytest.mark.slow
 def test_a_tree_whose_releases_were_removed_earlier_waits_for_their_applications(published: TeardownBench) -> None:
     for name in ("web", "api"):
         published.site.remove(f"applications/platform/{name}.yaml")
@@ -81,6 +84,7 @@ def test_a_tree_whose_releases_were_removed_earlier_waits_for_their_applications
     assert "2 Applications (argocd/api, argocd/web)" in published.down().reason
 
 
+@pytest.mark.slow
 def test_a_confirmation_is_announced_and_keeps_a_delay_from_starting(bench: TeardownBench) -> None:
     bench.site.write({"group.yaml": GROUP})
     bench.publish()
@@ -103,6 +107,7 @@ def test_a_delay_does_not_outlast_an_earlier_removal_that_needed_confirmation(be
     assert "(argocd/api, argocd/web); the delay does not apply" in bench.down(delay).reason
 
 
+@pytest.mark.slow
 def test_phase_two_removes_the_directory_that_was_kept_for_a_delete_hook(bench: TeardownBench) -> None:
     hook = "---\n{apiVersion: v1, kind: Pod, metadata: {name: backup, annotations: {helm.sh/hook: pre-delete}}}\n"
     bench.site.write({"applications/platform/web.yaml": RELEASE + hook})
@@ -114,6 +119,7 @@ def test_phase_two_removes_the_directory_that_was_kept_for_a_delete_hook(bench: 
     assert bench.files == frozenset()
 
 
+@pytest.mark.slow
 def test_an_unrecorded_phase_one_is_not_repeated_and_its_applications_are_known(
     published: TeardownBench,
 ) -> None:
@@ -136,6 +142,7 @@ def test_where_the_former_tree_cannot_be_seen_it_waits_without_names(published: 
 # The end of the wait
 
 
+@pytest.mark.slow
 def test_an_operator_confirms_the_removal_and_the_rest_is_removed_with_the_index(published: TeardownBench) -> None:
     published.down()
     assert published.down(confirm_removed=True) == Removed()
@@ -143,6 +150,7 @@ def test_an_operator_confirms_the_removal_and_the_rest_is_removed_with_the_index
     assert published.branch.git("log", "-1", "--format=%s", "refs/heads/deploy") == "nyl: remove the tree of prod"
 
 
+@pytest.mark.slow
 def test_a_removal_that_is_confirmed_from_the_start_is_one_commit(published: TeardownBench) -> None:
     before = published.branch.head
     assert published.down(confirm_removed=True) == Removed()
@@ -150,6 +158,7 @@ def test_a_removal_that_is_confirmed_from_the_start_is_one_commit(published: Tea
     assert published.branch.git("rev-parse", "refs/heads/deploy^") == before
 
 
+@pytest.mark.slow
 def test_accepting_an_incomplete_teardown_ends_the_wait_without_claiming_removal(
     published: TeardownBench,
 ) -> None:
@@ -160,6 +169,7 @@ def test_accepting_an_incomplete_teardown_ends_the_wait_without_claiming_removal
     assert published.files == {"README.md"}
 
 
+@pytest.mark.slow
 def test_a_delay_ends_automatically_once_its_time_is_over(published: TeardownBench) -> None:
     first = published.down(DELAY)
     assert isinstance(first, Waiting)
@@ -173,6 +183,7 @@ def test_a_delay_ends_automatically_once_its_time_is_over(published: TeardownBen
     assert response.incomplete == ""
 
 
+@pytest.mark.slow
 def test_an_incomplete_teardown_whose_delay_is_over_is_complete_anyway(published: TeardownBench) -> None:
     published.down(DELAY)
     published.seconds += 7200
@@ -181,6 +192,7 @@ def test_an_incomplete_teardown_whose_delay_is_over_is_complete_anyway(published
     assert (bool(response.confirmed), response.incomplete) == (True, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "progress", [{}, {"since": "yesterday", "applications": []}, {"since": "2026-09-21T10:00:00Z"}]
 )
@@ -203,6 +215,7 @@ def replaced(bench: TeardownBench) -> None:
     bench.branch.commit({}, **{SETTINGS: 0o755})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("change", "phase"), [(edit, 1), (replaced, 2)])
 def test_edited_files_keep_either_phase_from_starting_and_are_reported(
     published: TeardownBench, change: Callable[[TeardownBench], None], phase: int
@@ -216,6 +229,7 @@ def test_edited_files_keep_either_phase_from_starting_and_are_reported(
     assert (response.retryable, published.branch.head) == (True, head)
 
 
+@pytest.mark.slow
 def test_edited_files_stay_where_an_operator_accepts_that(published: TeardownBench) -> None:
     published.down()
     edit(published)
@@ -226,6 +240,7 @@ def test_edited_files_stay_where_an_operator_accepts_that(published: TeardownBen
     assert published.files == {"README.md", SETTINGS}
 
 
+@pytest.mark.slow
 def test_files_that_were_already_removed_count_as_torn_down(published: TeardownBench) -> None:
     published.branch.commit({f"{CATALOG}/web.yaml": None, SETTINGS: None})
     response = published.down()
@@ -234,6 +249,7 @@ def test_files_that_were_already_removed_count_as_torn_down(published: TeardownB
     assert published.down(confirm_removed=True) == Removed()
 
 
+@pytest.mark.slow
 def test_unowned_files_are_kept(published: TeardownBench) -> None:
     published.branch.commit({"prod/notes.txt": "mine\n", "prod/platform/web/mine.yaml": "mine\n"})
     published.down()
@@ -249,6 +265,7 @@ def empty(bench: TeardownBench) -> None:
     bench.branch.commit({path: None for path in bench.files if path.startswith("prod/")})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gone", [delete, empty])
 def test_a_deleted_tree_leaves_nothing_to_do_and_does_not_claim_that_argo_cd_was_notified(
     published: TeardownBench, gone: Callable[[TeardownBench], None]
@@ -259,6 +276,7 @@ def test_a_deleted_tree_leaves_nothing_to_do_and_does_not_claim_that_argo_cd_was
     assert f"the tree in {place(published)} was already deleted" in response.incomplete
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gone", [delete, empty])
 def test_deleting_the_tree_during_the_wait_does_not_change_the_wait(
     published: TeardownBench, gone: Callable[[TeardownBench], None]
@@ -284,6 +302,7 @@ def test_a_missing_index_prevents_removal_of_files_with_unknown_ownership(publis
     assert published.branch.head == head
 
 
+@pytest.mark.slow
 def test_an_index_that_cannot_be_read_is_left_with_its_tree_where_an_operator_accepts_that(
     published: TeardownBench,
 ) -> None:
@@ -297,6 +316,7 @@ def test_an_index_that_cannot_be_read_is_left_with_its_tree_where_an_operator_ac
     assert published.branch.head == head
 
 
+@pytest.mark.slow
 def test_a_tree_that_now_has_another_owner_is_not_touched(published: TeardownBench) -> None:
     published.down()
     receipt = published.receipt
@@ -312,6 +332,7 @@ def test_a_tree_that_now_has_another_owner_is_not_touched(published: TeardownBen
     assert published.branch.head == head
 
 
+@pytest.mark.slow
 def test_an_unowned_tree_belongs_to_the_unit_that_published_it(bench: TeardownBench) -> None:
     bench.publish(owner=None)
     assert isinstance(bench.down(), Waiting)
@@ -319,6 +340,7 @@ def test_an_unowned_tree_belongs_to_the_unit_that_published_it(bench: TeardownBe
     assert bench.files == frozenset()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("owner", [None, IndexOwner("prod", "uid-other")])
 def test_a_unit_that_published_nothing_has_nothing_to_remove(bench: TeardownBench, owner: IndexOwner | None) -> None:
     bench.publish(owner)
@@ -328,6 +350,7 @@ def test_a_unit_that_published_nothing_has_nothing_to_remove(bench: TeardownBenc
     assert bench.branch.head == head
 
 
+@pytest.mark.slow
 def test_a_tree_without_receipt_whose_index_names_the_unit_is_removed(bench: TeardownBench) -> None:
     bench.publish()
     bench.receipt = ReceiptFacts(uid=bench.receipt.uid)
@@ -335,6 +358,7 @@ def test_a_tree_without_receipt_whose_index_names_the_unit_is_removed(bench: Tea
     assert bench.down(confirm_removed=True) == Removed()
 
 
+@pytest.mark.slow
 def test_a_branch_that_moves_concurrently_is_read_again(published: TeardownBench) -> None:
     moves = iter(["first", "second"])
     read = published.branch.read
@@ -353,6 +377,7 @@ def test_a_branch_that_moves_concurrently_is_read_again(published: TeardownBench
     assert not published.files & CHILDREN
 
 
+@pytest.mark.slow
 def test_a_branch_that_declines_the_push_fails_and_may_be_tried_again(published: TeardownBench) -> None:
     hook = published.branch.scene.origin / "hooks/pre-receive"
     hook.write_text("#!/bin/sh\necho the branch is frozen\nexit 1\n")
@@ -365,6 +390,7 @@ def test_a_branch_that_declines_the_push_fails_and_may_be_tried_again(published:
     assert isinstance(published.down(), Waiting)
 
 
+@pytest.mark.slow
 def test_a_phase_one_that_may_have_arrived_is_uncertain_and_is_taken_up_from_there(published: TeardownBench) -> None:
     bring_back = falls_silent(published.branch.scene.origin)
     response = published.down()
@@ -377,6 +403,7 @@ def test_a_phase_one_that_may_have_arrived_is_uncertain_and_is_taken_up_from_the
     assert published.branch.head == head
 
 
+@pytest.mark.slow
 def test_a_target_that_the_source_does_not_have_any_more_fails_with_the_way_out(published: TeardownBench) -> None:
     published.site.remove("target.yaml")
     published.context.source = published.source()
@@ -385,6 +412,7 @@ def test_a_target_that_the_source_does_not_have_any_more_fails_with_the_way_out(
     assert "NYL-TARGET-UNKNOWN" in response.message
 
 
+@pytest.mark.slow
 def test_nothing_is_pushed_once_the_run_was_cancelled(published: TeardownBench) -> None:
     head = published.branch.head
     published.context.source = published.source()
@@ -404,6 +432,7 @@ def test_nothing_is_pushed_once_the_run_was_cancelled(published: TeardownBench) 
 # Plans and approvals
 
 
+@pytest.mark.slow
 def test_a_plan_lists_both_phases_and_its_digest_covers_only_the_files(published: TeardownBench) -> None:
     plan = published.planned()
     assert isinstance(plan, Planned)
@@ -427,6 +456,7 @@ def test_a_plan_lists_both_phases_and_its_digest_covers_only_the_files(published
     assert "the teardown is blocked by 1 file edited outside nyl" in edited.text
 
 
+@pytest.mark.slow
 def test_a_tree_that_is_deleted_is_an_empty_change(published: TeardownBench) -> None:
     delete(published)
     plan = published.planned()
@@ -434,6 +464,7 @@ def test_a_tree_that_is_deleted_is_an_empty_change(published: TeardownBench) -> 
     assert plan.text == ""
 
 
+@pytest.mark.slow
 def test_only_the_removal_that_was_approved_is_executed(published: TeardownBench) -> None:
     plan = published.planned()
     assert isinstance(plan, Planned)

@@ -102,6 +102,7 @@ def scans() -> Iterator[Mock]:
         yield scans
 
 
+@pytest.mark.slow
 def test_after_any_edit_the_cached_result_equals_a_complete_analysis(cache: Cache, scans: Mock) -> None:
     for seed in range(12):
         for files, spec in histories(seed, 25):
