@@ -185,6 +185,12 @@ def test_merge_bases_that_cannot_be_merged_stay_separate(commits, local, commit,
     assert set(map(commits.name_of, combined_merge_bases(local, commits[commit], commits[other]))) == bases
 
 
+def test_a_merge_base_that_the_remote_has_lost_is_not_returned(commits, clone):
+    remote = clone("m40", SHALLOW)
+    assert search_history(remote, commits["m38"], [commits["m40"]])
+    assert fetch_merge_base(EmbeddedRemote(remote.repository), commits["m38"], commits["m40"]) is None
+
+
 def test_a_shortcut_to_an_old_commit_does_not_make_it_a_merge_base(commits, clone):
     assert combined_merge_bases(clone("x", SHALLOW), commits["x"], commits["y"]) == (commits["m40"],)
 

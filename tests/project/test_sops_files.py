@@ -38,7 +38,7 @@ def test_version_contains_neither_a_ciphertext_nor_an_unencrypted_value():
     ("name", "text", "entries"),
     [
         ("s.yaml", "db: {password: a}\nsops: {lastmodified: 'TIME'}\n", {"db.password": "a"}),
-        ("s.env", "#note=1\n\nsops.user=a\nsops_lastmodified=TIME\n", {"sops.user": "a"}),
+        ("s.env", "#note=1\n\nsops.user='a'\nsops_lastmodified=TIME\n", {"sops.user": "'a'"}),
         ("s.ini", "x = 1\n;note=1\n[db]\ny = 2\n[sops]\nlastmodified = TIME\n", {"DEFAULT.x": "1", "db.y": "2"}),
     ],
 )

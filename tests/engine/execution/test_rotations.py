@@ -35,7 +35,8 @@ def secrets(version, days=1):
 def commits(tmp_path_factory):
     config = {"nyl.toml": '[secrets]\nprovider = "sops"\nfile = "secrets.env"\n'}
     history = {"old": config | secrets(OLD), "new: old": secrets(NEW), "forgotten: old": secrets(NEW, days=31)}
-    return NamedCommits(tmp_path_factory.mktemp("commits")).add(history)
+    branches = {"hotfix: old": {}, "undated: old": {"secrets.env": secrets(NEW)["secrets.env"].splitlines()[0]}}
+    return NamedCommits(tmp_path_factory.mktemp("commits")).add(history | branches)
 
 
 @pytest.fixture
@@ -101,6 +102,10 @@ def test_a_pull_request_that_is_behind_does_not_undo_a_rotation(checkout):
     assert Run(checkout("old"), ran_with(NEW), base_branch="main").plan() == []
 
 
+def test_a_hotfix_reports_a_rotation_although_the_default_branch_has_a_later_one(checkout):
+    assert codes(Run(checkout("hotfix"), ran_with("oldest")).plan()) == [ROTATED]
+
+
 def test_a_proposal_is_planned_with_its_own_secrets(commits, checkout):
     run = Run(checkout("old"), ran_with(OLD), source=Source(commits["new"], is_proposal=True))
     assert codes(run.plan()) == [ROTATED]
@@ -162,6 +167,7 @@ def test_reapply_is_advised_only_if_it_repeats_the_deployed_version(checkout, sp
         "an earlier rotation was reported": ("new", False, OLD, [ROTATED]),
         "this rotation was reported": ("new", False, NEW, []),
         "after 30 days": ("forgotten", False, OLD, []),
+        "the file has no date": ("undated", False, OLD, [ROTATED]),
         "an idempotent script": ("forgotten", True, NEW, [ROTATED]),
     },
 )
@@ -202,4 +208,4 @@ def test_a_receipt_records_the_rotations_that_other_units_await(checkout, name, 
 def test_the_advice_approves_no_plan_that_the_reader_has_not_seen(checkout, spec, approval):
     (warning,) = Run(checkout("new"), ran_with(OLD), units=[reader(**spec), reader("web")]).plan()
     assert warning.fix.startswith(f"run `nyl reconcile -e dev --unit db --reapply --reason rotation{approval}`")
-    assert ("safe to repeat db" in warning.fix) is ("idempotent" in spec)
+    assert ("safe to repeat" in warning.fix) is ("idempotent" in spec)

@@ -36,6 +36,7 @@ def commits(tmp_path_factory):
         "moves-file: A": settings("moved.env") | secrets("B", "infra/moved.env") | {"secrets.env": None},
         "outside: A": settings("../../secrets.env"),
         "unencrypted: A": settings("../secrets.env", "file"),
+        "directory: A": settings("moved.env") | {"infra/moved.env/file": ""},
         "unrelated": project | secrets("U"),
     }
     return NamedCommits(tmp_path_factory.mktemp("commits")).add(rotations | branches)
@@ -109,6 +110,12 @@ def test_rotation_that_the_clone_has_not_fetched_stops_a_run(checkout):
     assert fix_of(SecretsFile(checkout("A", is_clone=True), "dev").check_deployed, deployed("B"), TOKEN)
 
 
+def test_checkout_without_commits_is_not_outdated(commits, checkout):
+    workspace = checkout("A")
+    commits.git(workspace.root, "checkout", "-q", "--orphan", "empty")
+    assert SecretsFile(workspace, "dev").replaced_keys(Source(commits["B"])) == set()
+
+
 def test_uncommitted_rotation_is_not_outdated(checkout):
     workspace = checkout("B")
     (workspace.root / "secrets.env").write_text("token=mine\n")
@@ -151,7 +158,7 @@ def test_fix_does_not_overwrite_an_uncommitted_edit(checkout):
     assert "`sops edit`" in fix_of(SecretsFile(workspace, "dev").check_deployed, deployed("B"), TOKEN)
 
 
-@pytest.mark.parametrize("commit", ["lost", "start", "outside"])
+@pytest.mark.parametrize("commit", ["lost", "start", "outside", "directory"])
 def test_commit_without_the_file_has_no_secrets(commits, checkout, commit):
     assert SecretsFile(checkout("A"), "dev").at(commits[commit]) == SopsFile()
 

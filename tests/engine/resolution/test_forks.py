@@ -70,6 +70,7 @@ def forks(commits, root):
         "an unrelated history": ("db", "unrelated", "v2", False),
         "a hotfix of something else": ("db", "hotfix", "v2", True),
         "a hotfix of the unit": ("db", "edits", "v2", False),
+        "a hotfix of the unit that lacks a change of the producer": ("db", "edits", "builds", False),
         "a squash merge": ("db", "squashes", "v2", False),
         "a hotfix that lacks a change of the producer": ("db", "hotfix", "builds", True),
         "a squash merge of the producer": ("db", "squashes-build", "builds", False),
@@ -121,6 +122,10 @@ def test_a_hotfix_tears_down_only_a_unit_that_it_has_removed(commits, forks, sou
 )
 def test_a_former_unit_returns_only_if_the_source_adds_it(commits, forks, source, is_added):
     assert forks(source).adds_again(FormerUnit(identity("db"), commits["v3"])) is is_added
+
+
+def test_a_former_unit_does_not_return_if_its_removal_is_lost(commits, forks):
+    assert not forks("restores").adds_again(FormerUnit(identity("db"), commits["lost"]))
 
 
 @pytest.mark.parametrize(("base", "is_older"), [("v1", True), ("v2", False), (None, False)])

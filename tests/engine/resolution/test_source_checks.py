@@ -71,6 +71,10 @@ def reset_to(commit, deployed, **fields):
         "offline, without the deployed commit": (Job("v3", "feature", clone=FULL, is_local=True), DIVERGED),
         "offline and shallow": (Job("v3", "feature", clone=SHALLOW, is_local=True), UNKNOWN),
         "offline, an amended commit": (Job("hotfix", "v2", {"fix": "hotfix"}, "main", FULL, is_local=True), ""),
+        "offline, a commit on an outdated branch": (
+            Job("hotfix", "v2", {"topic": "v3", "fix": "hotfix"}, "topic", FULL, is_local=True),
+            DIVERGED,
+        ),
         "offline, after another branch": (reset_to("hotfix", "v2", is_local=True), ""),
     },
 )
@@ -84,6 +88,10 @@ def test_a_protected_checkout_does_not_go_back(releases, tmp_path, job, expected
         "a person's choice": (Job("v1", "v2"), ""),
         "a rerun in CI": (Job("v1", "v2", variables=CI), OLDER),
         "another branch in CI": (Job("hotfix", "v2", variables=CI), ""),
+        "another branch in a clone without the default one": (
+            Job("hotfix", "v2", {"fix": "hotfix"}, clone=("--branch=fix",), variables=CI),
+            "",
+        ),
         "a rerun at the tip of an unknown branch": (Job("v1", "v2", {"old": "v1"}, variables=CI), OLDER),
         "a reset to before the deployed merge": (Job("hotfix", "merged", {"other": "merged"}, "main", FULL), OLDER),
         "an older branch": (Job("v1", "v2", branch="old", clone=FULL), ""),
@@ -102,6 +110,7 @@ def test_a_protected_checkout_does_not_go_back(releases, tmp_path, job, expected
         "behind a commit that is not deployed": (Job("v2", "hotfix", {"fix": "hotfix"}, "main", FULL), ""),
         "a lost commit": (Job("v1", "lost", branch="main", clone=FULL), UNKNOWN),
         "offline, without the deployed commit": (Job("v3", "feature", clone=FULL, is_local=True), UNKNOWN),
+        "offline on a branch, without it": (Job("v3", "feature", branch="main", clone=FULL, is_local=True), UNKNOWN),
         "offline, behind its branch": (Job("v1", "v2", branch="main", clone=FULL, is_local=True), OLDER),
     },
 )
@@ -115,6 +124,7 @@ def test_an_unprotected_checkout_goes_back_only_on_purpose(releases, tmp_path, j
     {
         "the branch has moved on": (Job("v1", "v2", revision="main"), OLDER),
         "the branch has merged it": (Job("hotfix", "v2", {"main": "merged"}, revision="main"), DIVERGED),
+        "the branch has dropped it": (Job("hotfix", "v2", revision="main"), DIVERGED),
         "an older branch": (Job("v1", "v2", {"old": "v1"}, revision="old"), ""),
         "an older branch, offline": (Job("v1", "v2", {"old": "v1"}, revision="old", is_local=True), ""),
         "a pin that goes back": (Job("pins-v1", "v2", {"main": "pins-v1"}, revision="main", pin="v1"), ""),

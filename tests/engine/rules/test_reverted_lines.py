@@ -14,6 +14,10 @@ FORMS = {
 }
 
 
+def db_tf(lines):
+    return UnitVersion(files={("", "db.tf"): ("\n".join(lines), False)})
+
+
 # Each character is a line. The first list goes from the deployed version to the source commit's.
 @pytest.mark.parametrize("name", FORMS)
 @pytest.mark.parametrize(
@@ -51,7 +55,7 @@ def test_a_revert_undoes_the_lines_of_a_pending_change(name, earlier, later, is_
 @pytest.mark.parametrize(("edited", "reverted"), [("old", ("db.tf",)), ("newer", ())])
 def test_a_revert_follows_a_renamed_file(edited, reverted):
     deployed, source = (FORMS["main.tf"]([line]) for line in ("old", "new"))
-    before, after = (UnitVersion(files={("", "db.tf"): (line, False)}) for line in ("new", edited))
+    before, after = (db_tf([line]) for line in ("new", edited))
     assert reverted_lines(Changes(deployed, source, [(deployed, source)], (before, after)), str.encode) == reverted
 
 
@@ -64,3 +68,15 @@ def test_a_revert_follows_a_renamed_file(edited, reverted):
 )
 def test_a_revert_may_undo_a_whole_file_or_value(deployed, source, name):
     assert reverted_lines(Changes(deployed, source, [(deployed, source)], (source, deployed)), str.encode) == (name,)
+
+
+@pytest.mark.parametrize(
+    ("deployed", "source", "later"),
+    [
+        pytest.param("ab", "a", (UnitVersion(), db_tf("b")), id="new file with a removed line"),
+        pytest.param("a", "ab", (db_tf("b"), UnitVersion()), id="deleted file with a new line"),
+    ],
+)
+def test_a_file_that_is_added_or_deleted_is_not_taken_for_a_renamed_one(deployed, source, later):
+    pending = FORMS["main.tf"](deployed), FORMS["main.tf"](source)
+    assert reverted_lines(Changes(*pending, [pending], later), str.encode) == ()
