@@ -109,6 +109,8 @@ def command(
     from nyl.cli.shared.output import Form, TargetForm
     from nyl.engine.model.requests import PlanRequest, PromotionChoice
 
+    # A JSON plan is an input of --plan and --shown, where a provisional plan permits replacements.
+    writes_json = Form(output) is Form.JSON or any(target.form is TargetForm.JSON for target in targets)
     request = PlanRequest(
         selected,
         units,
@@ -119,6 +121,7 @@ def command(
         detailed_exitcode=detailed_exitcode,
         concurrency=concurrency,
         preview=preview,
+        plans_waiting=not writes_json,
         reapply=reapply,
         promotion=None if promote is None else PromotionChoice(promote, revision, state_revision),
     )

@@ -154,6 +154,15 @@ class Previews(Struct):
         self.warnings += executor.warnings
         self.warnings += checked_plan_diagnostics(recorded.environment, executor.policy_results, is_provisional=True)
 
+    def try_collect(self, recorded: RecordedUnits) -> Job[None]:
+        """Like `collect`, but an error is only a warning, because the user did not request these plans."""
+        try:
+            yield from self.collect(recorded)
+        except NylError as error:
+            if error.diagnostic.code is Code.RUN_CANCELLED:
+                raise
+            self.warnings.append(replace(error.diagnostic, severity=Severity.WARNING))
+
     def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Call `_prepare` and report its error. Runs on the job's thread, as `complete` need not be thread-safe."""
         try:

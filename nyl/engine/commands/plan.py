@@ -281,6 +281,8 @@ class _Planner(Struct):
         previews.mark(plans)
         if self.request.preview:
             yield from previews.collect(recorded)
+        elif self.request.plans_waiting:
+            yield from previews.try_collect(recorded)
         return tuple(previews.rows.values()), (*plans.diagnostics, *previews.warnings)
 
     def _leaving_diagnostics(self, name: str, survey: Survey, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:

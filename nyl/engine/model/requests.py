@@ -135,6 +135,8 @@ class PlanRequest(Struct, frozen=True):
     """Plan the `units` even if they are current."""
     promotion: PromotionChoice | None = None
     """Plan as if this promotion were recorded."""
+    plans_waiting: bool = False
+    """Plan the units that wait for a producer, without the other effects of `preview`."""
 
 
 class ReconcileRequest(Struct, frozen=True):
@@ -161,6 +163,8 @@ class ReconcileRequest(Struct, frozen=True):
     """The output of `nyl plan -o json` to which the run is limited."""
     shown: tuple[Path, ...] = ()
     """Plans that a person has seen. If there are any, the run destroys only what they show."""
+    no_destroy: bool = False
+    """Whether a Terraform plan that deletes or replaces a resource waits for its digest."""
 
 
 class TeardownRequest(Struct, frozen=True):
