@@ -421,7 +421,7 @@ def _rerun_warnings(name: str, survey: Survey) -> tuple[Diagnostic, ...]:
     if not scripts:
         return ()
     message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
-    reconcile = Sentence("run ", command("reconcile", name), " to roll back")
+    reconcile = Sentence("run ", command("reconcile", name, no_destroy=True), " to roll back")
     # `nyl-promote` reconciles in the same run.
     cancel = "cancel the run before it deploys if a script must not run again"
     fix = Sentence(Phrase(reconcile, in_workflow=cancel))

@@ -1,0 +1,28 @@
+"""The changes that can lose data."""
+
+import pytest
+
+from nyl.engine.rules.lost_resources import lost_resources
+from nyl.units.outcomes import ResourceAction, ResourceChange
+
+
+@pytest.mark.parametrize(
+    ("action", "address", "is_lost"),
+    [
+        ("delete", "terraform_data.db", True),
+        ("replace", "aws_db_instance.main", True),
+        ("update", "aws_db_instance.main", False),
+        ("forget", "aws_db_instance.main", False),
+        ("replace", "terraform_data.release", False),
+        ("replace", 'null_resource.hook["a.b"]', False),
+        ("replace", "module.app[0].module.ecs.aws_ecs_task_definition.this[0]", False),
+        ("replace", r'module.app["a].\"b"].terraform_data.release', False),
+        ("replace", "module.terraform_data.aws_db_instance.main", True),
+        ("replace", 'module.app["x].terraform_data.y"].aws_db_instance.main', True),
+        ("replace", "aws_db_instance.terraform_data", True),
+        ("replace", "terraform_data_store.main", True),
+    ],
+)
+def test_a_deletion_or_the_replacement_of_a_stateful_type_loses_a_resource(action, address, is_lost):
+    change = ResourceChange(address, ResourceAction(action))
+    assert lost_resources([change]) == (change,) * is_lost
