@@ -5,7 +5,7 @@ description: Install tools and obtain credentials for nyl's units.
 
 inputs:
   environment:
-    description: The nyl environment. Empty if one job plans all environments.
+    description: The nyl environment, or `preview` for all previews. Empty if one job plans all environments.
     default: ""
   access:
     description: "`write` in jobs behind the environment's gate, otherwise `read`."
@@ -50,19 +50,20 @@ runs:
 
     # Install the programs that your policies run, such as Conftest, here: before the login, which fails for forks.
 
-    # OIDC example for AWS, with a read role and a write role per environment:
+    # OIDC example for AWS, with one read role, a write role for each environment, and one for all previews:
     # 1. Create the roles. In their trust policies, limit `token.actions.githubusercontent.com:sub` to
-    #      write: repo:REPOSITORY:environment:ENVIRONMENT
-    #      read:  repo:REPOSITORY:pull_request, repo:REPOSITORY:ref:refs/heads/DEFAULT_BRANCH and, for the merge queue,
-    #             repo:REPOSITORY:ref:refs/heads/gh-readonly-queue/DEFAULT_BRANCH/* (with StringLike)
+    #      nyl-read:        repo:REPOSITORY:pull_request, repo:REPOSITORY:ref:refs/heads/DEFAULT_BRANCH and, for the
+    #                       merge queue, repo:REPOSITORY:ref:refs/heads/gh-readonly-queue/DEFAULT_BRANCH/* (StringLike)
+    #      nyl-ENVIRONMENT: repo:REPOSITORY:environment:ENVIRONMENT
+    #      nyl-preview:     repo:REPOSITORY:environment:preview
     #    REPOSITORY is OWNER@OWNER_ID/REPO@REPO_ID if the repository was created, renamed or transferred after
     #    15 July 2026 or opted in to immutable subjects. Otherwise, and on Enterprise Server, it is OWNER/REPO.
-    # 2. Uncomment the step, and set the account and region. Raise the roles' maximum session duration to match.
-    # 3. Set `separate_plans = true` under [github] in nyl.toml, and run `nyl update github`.
+    # 2. Allow each write role to change only its own environment. Any branch can assume an unprotected one's role.
+    # 3. Uncomment the step, and set the account and region. Raise the roles' maximum session duration to match.
     # 4. Pass the credentials to units with `env: {optional: ['AWS_*']}`.
 
     # - uses: aws-actions/configure-aws-credentials@e6de054238d6b7531b4efff3b6587d9aade6a06c # v6.2.3
     #   with:
-    #     role-to-assume: arn:aws:iam::123456789012:role/nyl-${{ inputs.environment }}-${{ inputs.access }}
+    #     role-to-assume: arn:aws:iam::123456789012:role/nyl-${{ inputs.access == 'write' && inputs.environment || 'read' }}
     #     role-duration-seconds: 21600 # a job's time limit; the default session would end after an hour
     #     aws-region: us-east-1
