@@ -4,6 +4,16 @@ from dataclasses import dataclass
 
 NOT_ON_PATH = "was not found on PATH"
 """Part of each failure about a missing program. The state records no other sign of that cause."""
+UNREADABLE_SECRETS = "Cannot read secrets"
+"""Starts each failure of a secrets provider, for the same reason."""
+
+
+class ExitCodeError(ChildProcessError):
+    """A program exited with a code other than 0."""
+
+    def __init__(self, program: str, exit_code: int) -> None:
+        super().__init__(f"{program} exited with code {exit_code}")
+        self.exit_code = exit_code
 
 
 @dataclass(frozen=True)

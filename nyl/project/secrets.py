@@ -14,15 +14,23 @@ from typing import TYPE_CHECKING, Any, Protocol
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.text import text_problem
-from nyl.core.tool_result import NOT_ON_PATH
+from nyl.core.tool_result import NOT_ON_PATH, UNREADABLE_SECRETS, ExitCodeError
 from nyl.project.config import SecretsConfig, SecretsProviderKind
 
 if TYPE_CHECKING:
     from nyl.git.repository import Repository
 
 
+SOPS_MARKER = "ENC["
+"""Starts each value that SOPS has encrypted. Every SOPS file has one, because its checksum is encrypted too."""
+
+_SOPS_SUFFIXES = (".yaml", ".yml", ".json", ".env", ".ini")
+"""SOPS reads a file with any other suffix as JSON."""
+# See cmd/sops/codes/codes.go in the source of SOPS.
+_SOPS_KEY_UNAVAILABLE = 128
+_SOPS_INTEGRITY_ERRORS = {24: "invalid MAC", 25: "invalid value", 51: "MAC mismatch", 52: "no MAC"}
+
 _PREFIX = "NYL_SECRET_"
-_RUN_MANUALLY = "run it manually to see the error"
 _TIMEOUT_SECONDS = 60.0
 _DOTENV = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s|#[^\n]*\n)*(?:export[ \t]+)?[\w.-]+[ \t]*=")
 """Matches text whose first entry is `KEY=`."""
@@ -32,7 +40,7 @@ _ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {
 RunProgram = Callable[[Sequence[str], float], bytes]
 """Runs argv in the project directory with a timeout in seconds, and returns its stdout.
 
-Raises OSError (TimeoutError, or ChildProcessError for a non-zero exit code), never with the program's output.
+Raises OSError (TimeoutError, or ExitCodeError for a non-zero exit code), never with the program's output.
 """
 
 
@@ -54,11 +62,11 @@ def secrets_provider(
         return _ReadOnce(dict, "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name")
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
-    path = folder / (config.file or "")
+    name = config.file or ""
+    path = folder / name
     if config.provider is SecretsProviderKind.SOPS:
-        return _ReadOnce(lambda: read_sops(path, run), path.name)
-
-    return _ReadOnce(lambda: read_file(path, repository), path.name)
+        return _ReadOnce(lambda: read_sops(path, run, name), name)
+    return _ReadOnce(lambda: read_file(path, repository), name)
 
 
 def how_to_set(provider: SecretsProvider, key: str) -> str:
@@ -117,10 +125,10 @@ def variable_of(key: str) -> str:
 
 def read_file(path: Path, repository: "Repository") -> dict[str, str]:
     """Read a secrets file. Raises NYL-SECRET-UNAVAILABLE if it is missing, unreadable or not ignored by Git."""
-    if _could_be_committed(path, repository):
+    if could_be_committed(path, repository):
         raise unavailable(
             f"{path} is not ignored by Git and could be committed by accident",
-            f"add {path.name} to .gitignore; if it is tracked, also run `git rm --cached -- {shlex.quote(path.name)}`",
+            f"add {path.name} to .gitignore; if it is tracked, also run `git rm --cached -- {shlex.quote(str(path))}`",
         )
     try:
         data = path.read_bytes()
@@ -130,7 +138,8 @@ def read_file(path: Path, repository: "Repository") -> dict[str, str]:
     return secret_values(data, str(path))
 
 
-def _could_be_committed(path: Path, repository: "Repository") -> bool:
+def could_be_committed(path: Path, repository: "Repository") -> bool:
+    """Return whether a path is in the working tree and not ignored by Git."""
     root = repository.root
     if root is None or not path.resolve().is_relative_to(root.resolve()):
         return False
@@ -139,31 +148,60 @@ def _could_be_committed(path: Path, repository: "Repository") -> bool:
 
 def read_command(argv: Sequence[str], run: RunProgram) -> dict[str, str]:
     """Read secrets from the JSON object that a command prints. Raises NYL-SECRET-UNAVAILABLE."""
-    return secret_values(_run_provider(argv, run, _RUN_MANUALLY), f"the output of {argv[0]}")
+    try:
+        output = run(argv, _TIMEOUT_SECONDS)
+    except OSError as error:
+        raise _program_error(argv[0], error) from None
+    return secret_values(output, f"the output of {argv[0]}")
 
 
-def read_sops(path: Path, run: RunProgram) -> dict[str, str]:
-    """Decrypt a secrets file with sops. Raises NYL-SECRET-UNAVAILABLE."""
+def read_sops(path: Path, run: RunProgram, name: str = "") -> dict[str, str]:
+    """Decrypt a secrets file with sops. `name` is its path in errors. Raises NYL-SECRET-UNAVAILABLE."""
+    name = name or str(path)
     if not path.is_file():
         fix = "create the file with `sops`, or correct `secrets.file` in nyl.toml"
-        raise unavailable(f"{path} was not found", fix)
-    argv = ("sops", "--decrypt", "--output-type", "json", str(path))
-    fix = f"set its key, such as `SOPS_AGE_KEY`, or {_RUN_MANUALLY}"
-    return secret_values(_run_provider(argv, run, fix), f"the decrypted content of {path}")
-
-
-def _run_provider(argv: Sequence[str], run: RunProgram, failure_fix: str) -> bytes:
-    program = argv[0]
+        raise unavailable(f"{name} was not found", fix)
     try:
-        return run(argv, _TIMEOUT_SECONDS)
-    except TimeoutError:
-        raise unavailable(
-            f"{program} timed out after {_TIMEOUT_SECONDS:.0f} s", "run it manually to check for a prompt"
-        ) from None
-    except FileNotFoundError:
-        raise unavailable(f"{program} {NOT_ON_PATH}", f"install {program}, or put it on PATH") from None
+        output = run(("sops", "--decrypt", "--output-type", "json", str(path)), _TIMEOUT_SECONDS)
+    except ExitCodeError as error:
+        raise _sops_error(name, error.exit_code, _text_of(path)) from None
     except OSError as error:
-        raise unavailable(f"{program} failed ({error})", failure_fix) from None
+        raise _program_error("sops", error) from None
+    return secret_values(output, f"the decrypted content of {name}")
+
+
+def _sops_error(name: str, exit_code: int, text: str | None) -> NylError:
+    """Explain a failure from the exit code and the file's text. The error output of sops can quote a secret."""
+    quoted = shlex.quote(name)
+    see_error = f"run `sops --decrypt {quoted} > /dev/null` to see the error"
+    if exit_code == _SOPS_KEY_UNAVAILABLE:
+        fix = f"set a key, such as `SOPS_AGE_KEY`, that needs no passphrase, because nyl cannot prompt; {see_error}"
+        return unavailable(f"sops has no usable key for {name}", fix)
+    if problem := _SOPS_INTEGRITY_ERRORS.get(exit_code):
+        fix = f"restore the file from Git, and repeat the change with `sops edit`; {see_error}"
+        return unavailable(f"{name} was edited or merged without sops ({problem})", fix)
+    if text is not None and SOPS_MARKER not in text:
+        return unavailable(f"{name} is not encrypted", f"run `sops --encrypt --in-place {quoted}`")
+    if text and not name.endswith(_SOPS_SUFFIXES) and not text.lstrip().startswith("{"):
+        fix = "rename the file to end in .env, .yaml or .ini, and update `secrets.file` in nyl.toml"
+        return unavailable(f"sops cannot determine the format of {name} from its suffix", fix)
+    return unavailable(f"sops exited with code {exit_code} for {name}", see_error)
+
+
+def _text_of(path: Path) -> str | None:
+    try:
+        return path.read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return None
+
+
+def _program_error(program: str, error: OSError) -> NylError:
+    if isinstance(error, TimeoutError):
+        fix = "run it manually to check for a prompt"
+        return unavailable(f"{program} timed out after {_TIMEOUT_SECONDS:.0f} s", fix)
+    if isinstance(error, FileNotFoundError):
+        return unavailable(f"{program} {NOT_ON_PATH}", f"install {program}, or put it on PATH")
+    return unavailable(f"{program} failed ({error})", "run it manually to see the error")
 
 
 def secret_values(data: bytes, what: str) -> dict[str, str]:
@@ -218,7 +256,7 @@ def _quoted_value(entry: str) -> str | None:
 
 def unavailable(sentence: str, fix: str) -> NylError:
     """Return a NYL-SECRET-UNAVAILABLE error. `sentence` has no final period."""
-    return NylError(Code.SECRET_UNAVAILABLE, f"Cannot read secrets: {sentence}.", fix)
+    return NylError(Code.SECRET_UNAVAILABLE, f"{UNREADABLE_SECRETS}: {sentence}.", fix)
 
 
 def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:

@@ -7,11 +7,14 @@ status page, and therefore copies names from the message but never a tool's outp
 import re
 
 from nyl.core.sentences import UNSET_VARIABLES, CommandLine, Phrase, Sentence
-from nyl.core.tool_result import NOT_ON_PATH
+from nyl.core.tool_result import NOT_ON_PATH, UNREADABLE_SECRETS
 from nyl.units.outcomes import FailureCategory
 
 _SETTINGS = re.compile(
-    r"environment variable (\w+) is not set|secret [^;]*?: set `(\w+)`|secret ([\w./-]+)[^;:]*: set it in ([\w. -]+)"
+    r"environment variable (\w+) is not set"
+    r"|secret [^;]*?: set `(\w+)`"
+    # A path can contain any character, so it ends only where the message continues.
+    r"|secret ([\w./-]+)[^;:]*: set it in (.+?)(?=; |, or add |\n|$)"
 )
 _UNLOCK = re.compile(r"`nyl force-unlock -e ([\w.-]+) --unit ([\w.-]+) ([\w .:/'=-]+)`")
 _PARTIAL = re.compile(r"because of (?:(-[\w-]+) in (TF_\w+)|([a-z ]+)); run the command again with a complete plan")
@@ -46,6 +49,8 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
         return "install a version that meets `required_version`, and set it in `spec.version` or put it first on PATH"
     if category in (FailureCategory.START, FailureCategory.CREDENTIALS) and NOT_ON_PATH in message:
         return Sentence(_INSTALL)
+    if UNREADABLE_SECRETS in message:
+        return "make the secrets readable as the error describes"
     if category == FailureCategory.OUTPUTS:
         output = _OUTPUT.search(message)
         if kind == "Command" and (output or "outputs file" in message):

@@ -8,8 +8,10 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.tool_result import ExitCodeError
 from nyl.project.config import SecretsConfig, SecretsProviderKind
-from nyl.project.secrets import RunProgram, SecretsProvider, secret_values, secrets_provider
+from nyl.project.secrets import RunProgram, SecretsProvider, read_sops, secret_values, secrets_provider
+from nyl.units.admission import admit_unit
 from nyl.units.remedies import remedy
 from tests.project.repositories import commit_all, new_repository
 
@@ -101,15 +103,42 @@ def test_sops_decrypts_the_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "step"), [(FileNotFoundError(), "install the program"), (ChildProcessError(), "set the credentials")]
+    ("error", "step"), [(FileNotFoundError(), "install the program"), (ExitCodeError("sops", 51), "make the secrets")]
 )
 def test_the_step_after_a_failure_of_sops_fits_its_cause(tmp_path: Path, error: OSError, step: str) -> None:
     (tmp_path / "enc.yaml").write_text("a: ENC[x]\n")
     found = provider(tmp_path, SecretsConfig(SecretsProviderKind.SOPS, "enc.yaml"), Mock(side_effect=error))
+    assert remedy(refusal(found), "credentials").startswith(step)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "exit_code", "cause"),
+    [
+        ("s.yaml", "a: ENC[x]", 128, "no usable key for s.yaml"),
+        ("s.yaml", "a: ENC[x]", 51, "without sops (MAC mismatch)"),
+        ("s.yaml", f"a: {CANARY}", 1, "s.yaml is not encrypted"),
+        (".env.dev", "a=ENC[x]", 1, "format of .env.dev from its suffix"),
+        ("s.json.enc", '{"a": "ENC[x]"', 1, "exited with code 1"),
+        ("s.env", "a=ENC[x]", 1, "`sops --decrypt s.env > /dev/null`"),
+    ],
+)
+def test_a_failure_of_sops_names_its_cause(tmp_path: Path, name: str, text: str, exit_code: int, cause: str) -> None:
+    (tmp_path / name).write_text(text)
     with pytest.raises(NylError) as caught:
-        found.get(["a"])
-    assert remedy(caught.value.diagnostic.message, "credentials").startswith(step)
-    assert ("`SOPS_AGE_KEY`" in caught.value.diagnostic.fix) == ("credentials" in step)
+        read_sops(tmp_path / name, Mock(side_effect=ExitCodeError("sops", exit_code)), name)
+    printed = f"{caught.value.diagnostic.message} {caught.value.diagnostic.fix}"
+    assert cause in printed
+    assert CANARY not in printed
+    assert ("SOPS_AGE_KEY" in printed) == (exit_code == 128)
+
+
+@pytest.mark.parametrize("path", ["./scripts/secrets.sh", "../my secrets (dev)/a,b.sh"])
+@pytest.mark.parametrize("output", [b"{}", b'{"a": ""}'])
+def test_the_step_for_a_missing_secret_has_the_whole_path(tmp_path: Path, path: str, output: bytes) -> None:
+    found = provider(tmp_path, SecretsConfig(SecretsProviderKind.COMMAND, command=(path,)), Mock(return_value=output))
+    missing = admit_unit({"env": {"secrets": {"A": "a", "B": "b"}}}, {}, found).missing
+    steps = remedy("; ".join(missing)).removeprefix("set ").split(" and ")
+    assert sorted(steps) == [f"`a` in the output of {path}", f"`b` in the output of {path}"]
 
 
 @pytest.mark.parametrize(

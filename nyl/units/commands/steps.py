@@ -27,7 +27,7 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.supervision import GRACE_SECONDS, MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace
-from nyl.core.tool_result import ToolResult
+from nyl.core.tool_result import ExitCodeError, ToolResult
 from nyl.units.admission import as_string
 from nyl.units.context import UnitContext, capturing_script
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
@@ -341,7 +341,7 @@ def _start_problem(program: str, result: ToolResult) -> OSError | None:
     if result.exit_code is None:
         return ChildProcessError(f"{program} was killed")
     if result.exit_code != 0:
-        return ChildProcessError(f"{program} exited with code {result.exit_code}")
+        return ExitCodeError(program, result.exit_code)
     if result.truncated:
         return OSError(f"{program} printed more than {MAX_CAPTURED_BYTES // 1024**2} MiB")
     return None
