@@ -59,6 +59,14 @@ class CommitSummary(Struct, frozen=True):
     tags: tuple[str, ...] = ()
 
 
+class WrittenFile(Struct, frozen=True):
+    """A version of a regular file, and the commit that introduces it."""
+
+    commit: str
+    path: str
+    oid: str
+
+
 def summarize_commits(repository: Repository, commits: Collection[str]) -> dict[str, CommitSummary]:
     """Summarize the commits with these full IDs that the clone has, with one process and without fetching."""
     found = {}
@@ -158,6 +166,34 @@ def changed_blobs(
             versions = zip(parts[:2], parts[2:4], strict=True)
             blobs += [(path, oid.decode()) for mode, oid in versions if mode.startswith(_REGULAR)]
     return changes
+
+
+def unpublished_files(
+    repository: Repository, tip: str, published: Collection[str], paths: Collection[str]
+) -> Iterator[WrittenFile]:
+    """Yield the versions of some files, oldest first, that neither `published` nor a remote-tracking ref reaches.
+
+    A merge introduces only a version that none of its parents has.
+    """
+    if not paths:
+        return
+    pathspecs = ("--", *(f":(top,literal){path}" for path in paths))
+    revisions = (tip, "--not", *published, "--remotes")
+    commits = repository.checked("rev-list", "--full-history", "--reverse", *revisions, *pathspecs)
+    options = ("--stdin", "-r", "-z", "-c", "--raw", "--root", "--no-renames")
+    fields = iter(repository.checked("diff-tree", *options, *pathspecs, stdin=commits).split(b"\0")[:-1])
+    commit = ""
+    for field in fields:
+        if not field.startswith(b":"):
+            commit = field.decode()
+            continue
+        path = os.fsdecode(next(fields))
+        # The entry has a colon for each parent, then the modes and the IDs, each with the parents' first.
+        parents = field.count(b":")
+        parts = field.split()
+        *earlier, oid = parts[parents + 1 : -1]
+        if path in paths and parts[parents].startswith(_REGULAR) and oid not in earlier:
+            yield WrittenFile(commit, path, oid.decode())
 
 
 def is_reachable(

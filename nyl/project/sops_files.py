@@ -1,4 +1,4 @@
-"""Compare the versions of a SOPS file without decrypting it.
+"""Read a SOPS file and compare its versions, without decrypting it.
 
 SOPS stores a value as `ENC[AES256_GCM,data:...,iv:...,tag:...]`. It draws a random initialization vector (IV) for each
 new value, and keeps the IV of an unchanged one, even when `sops rotate` replaces the data key. The IV therefore
@@ -8,15 +8,34 @@ identifies a version of a secret, and reveals nothing about it.
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
+from enum import Enum, auto
 
 from msgspec import Struct
 
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
-from nyl.project.secrets import secret_values
+from nyl.git.trees import is_pointer
+from nyl.project.secrets import SOPS_MARKER, secret_values
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 _UNENCRYPTED = "unencrypted"
+_CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
+"""Matches a line that is neither a comment nor only punctuation."""
+_INI_BLOCK = re.compile(r'""".*?"""', re.DOTALL)
+
+
+class Form(Enum):
+    """How a file stores its secrets."""
+
+    ABSENT = auto()
+    BLANK = auto()
+    """It has neither metadata nor a value."""
+    ENCRYPTED = auto()
+    UNENCRYPTED = auto()
+    PARTLY_ENCRYPTED = auto()
+    """A value was written into an encrypted file without SOPS."""
+    OPAQUE = auto()
+    """Its keys are unknown, because it is a Git LFS pointer or has YAML that only SOPS reads, such as a merge key."""
 
 
 class SopsFile(Struct, frozen=True):
@@ -24,6 +43,7 @@ class SopsFile(Struct, frozen=True):
 
     entries: Mapping[str, str] = {}
     modified: Instant | None = None
+    form: Form = Form.ABSENT
 
     def versions(self, keys: Collection[str]) -> dict[str, str]:
         """Return the versions of the keys that exist. They are safe to store, so all unencrypted values share one."""
@@ -40,12 +60,17 @@ class SopsFile(Struct, frozen=True):
 
 
 def parse_sops_file(data: bytes, name: str) -> SopsFile:
-    """Read a file in the format that SOPS chooses for its name. An invalid one is empty; decrypting it reports that."""
+    """Read a file in the format that SOPS chooses for its name. An invalid one has no entries."""
+    if is_pointer(data):
+        return SopsFile(form=Form.OPAQUE)
+    text = data.decode("utf-8-sig", errors="replace")
     values: dict[str, str] = {}
     if name.endswith(".env"):
-        values = dict(_assignments(data, ""))
+        values = dict(_assignments(text, ""))
     elif name.endswith(".ini"):
-        values = dict(_assignments(data, "DEFAULT."))
+        # The lines of a multi-line value may look like entries or sections.
+        unfolded = _INI_BLOCK.sub(lambda block: " ".join(block[0].splitlines()), text)
+        values = dict(_assignments(unfolded, "DEFAULT."))
     else:
         with suppress(NylError):
             values = secret_values(data, name)
@@ -53,7 +78,17 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
     modified = None
     with suppress(KeyError, ValueError):
         modified = Instant.parse(values[f"{metadata}lastmodified"])
-    return SopsFile({key: value for key, value in values.items() if not key.startswith(metadata)}, modified)
+    entries = {key: value for key, value in values.items() if not key.startswith(metadata)}
+    if SOPS_MARKER not in text:
+        has_value = any(values.values()) if values else _CONTENT.search(text)
+        form = Form.UNENCRYPTED if has_value else Form.BLANK
+    elif not values:
+        form = Form.OPAQUE
+    elif _has_clear_value(entries, values.get(f"{metadata}unencrypted_suffix")):
+        form = Form.PARTLY_ENCRYPTED
+    else:
+        form = Form.ENCRYPTED
+    return SopsFile(entries, modified, form)
 
 
 def missing_changes(base: SopsFile, ours: SopsFile, theirs: SopsFile) -> set[str]:
@@ -67,16 +102,23 @@ def missing_changes(base: SopsFile, ours: SopsFile, theirs: SopsFile) -> set[str
     return missing
 
 
+def _has_clear_value(entries: Mapping[str, str], unencrypted_suffix: str | None) -> bool:
+    """Apply the default rule of SOPS. A file without the suffix has another rule, such as `encrypted_regex`."""
+    if not unencrypted_suffix:
+        return False
+    return any(value and SOPS_MARKER not in value and unencrypted_suffix not in key for key, value in entries.items())
+
+
 def _version(value: str) -> str | None:
     encrypted = _ENCRYPTED.match(value)
     return encrypted["version"] if encrypted else None
 
 
-def _assignments(data: bytes, prefix: str) -> Iterator[tuple[str, str]]:
+def _assignments(text: str, prefix: str) -> Iterator[tuple[str, str]]:
     """Yield the `key=value` lines. An INI section replaces the prefix of the keys that follow it."""
-    for line in data.decode(errors="replace").splitlines():
+    for line in text.split("\n"):
         key, is_assignment, value = line.partition("=")
         if line.startswith("["):
-            prefix = f"{line.strip('[] ')}."
+            prefix = f"{line.strip().strip('[] ')}."
         elif is_assignment and not line.startswith(("#", ";")):
             yield prefix + key.strip(), value.strip()

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.project.sops_files import SopsFile, missing_changes, parse_sops_file
+from nyl.project.sops_files import Form, SopsFile, missing_changes, parse_sops_file
 from tests.support.worlds.sops import encrypt, set_secret, sops
 from tests.support.worlds.world import World
 
@@ -44,11 +44,34 @@ def test_version_contains_neither_a_ciphertext_nor_an_unencrypted_value():
 )
 def test_name_selects_the_format_and_metadata_is_not_an_entry(name, text, entries):
     data = text.replace("TIME", "1970-01-01T00:00:00Z").encode()
-    assert parse_sops_file(data, name) == SopsFile(entries, Instant(0))
+    file = parse_sops_file(data, name)
+    assert (file.entries, file.modified) == (entries, Instant(0))
 
 
-def test_invalid_file_is_empty():
-    assert parse_sops_file(b"a: [", "s.yaml") == SopsFile()
+def test_invalid_file_has_no_entries():
+    assert parse_sops_file(b"a: [", "s.yaml").entries == {}
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "form"),
+    [
+        ("s.yaml", "", Form.BLANK),
+        ("s.yaml", "\ufeff# none yet\r\n---\r\n", Form.BLANK),
+        ("s.json", "{}", Form.BLANK),
+        ("s.env", "A=\n", Form.BLANK),
+        ("s.yaml", "a: b", Form.UNENCRYPTED),
+        ("s.yaml", "a: [b]", Form.UNENCRYPTED),
+        ("s.yaml", "a: *b", Form.UNENCRYPTED),
+        (".env.dev", "A=b", Form.UNENCRYPTED),
+        ("s.env", "A=ENC[x]\nB=b\nsops_unencrypted_suffix=_u", Form.PARTLY_ENCRYPTED),
+        ("s.env", "A=ENC[x]\nB_u=b\nC=\nsops_unencrypted_suffix=_u", Form.ENCRYPTED),
+        ("s.env", "A=ENC[x]\nB=b\nsops_encrypted_regex=A", Form.ENCRYPTED),
+        ("s.yaml", "a: ENC[x]\n---\nb: ENC[x]", Form.OPAQUE),
+        ("s.env", "version https://git-lfs.github.com/spec/v1\n", Form.OPAQUE),
+    ],
+)
+def test_form(name, text, form):
+    assert parse_sops_file(text.encode(), name).form is form
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The pre-push check: protect state refs and validate each changed project at its new tip.
+"""The pre-push check: protect state refs and secrets, and validate each changed project at its new tip.
 
 The check reads the pushed commits, not the working tree, and never contacts a remote. It finds the declared state refs
 even in an invalid project.
@@ -32,6 +32,7 @@ from nyl.units.registry import DriverRegistry
 
 if TYPE_CHECKING:
     from nyl.units.driver import Driver
+    from nyl.units.source_tree import SourceTree
 
 _SUFFIXES = (".yaml", ".yml", ".json")
 _FIELDS = (b"desiredRef", b"observedRef", b"coordinationRefPrefix")
@@ -239,7 +240,9 @@ class _PushCheck:
         found = self._find_projects()
         changed = [project for project in found if project.refs]
         checked = tuple(self._check_project(project) for project in changed)
-        return PushReport(self._push, checked, len(found) - len(changed), self._refusals())
+        # A SOPS file may be outside its project's directory, so unchanged projects count too.
+        exposed = dict.fromkeys(error for project in found for error in self._clear_text_errors(project.tree))
+        return PushReport(self._push, checked, len(found) - len(changed), (*self._refusals(), *exposed))
 
     def _find_projects(self) -> list[_PushedProject]:
         found: dict[tuple[str, str], _PushedProject] = {}
@@ -253,7 +256,6 @@ class _PushCheck:
 
     def _check_project(self, found: _PushedProject) -> CheckedProject:
         from nyl.engine.prepare.validation import claim_problems, declared_claimants, problems_of, tree_problems
-        from nyl.units.source_tree import SourceTree
 
         tree = found.tree
         folder = found.tree.project_folder
@@ -261,7 +263,7 @@ class _PushCheck:
         try:
             config = _config_of(tree)
             project = self._discovery(folder).project(tree, config)
-            files = SourceTree(tree.entries, self._trees.objects.read_many, self._caches[folder], tree.commit)
+            files = self._files(tree)
             problems = problems_of(project, folder, self._driver_of, lambda: files)
             problems += tree_problems(project, self._trees.repository, tree)
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
@@ -270,6 +272,26 @@ class _PushCheck:
             config = known or ProjectConfig()
             problems = error.diagnostics
         return CheckedProject(folder, tree.commit, tuple(found.refs), problems, known or config)
+
+    def _clear_text_errors(self, tree: CommitTree) -> Iterable[Diagnostic]:
+        folder = tree.project_folder
+        try:
+            config = _config_of(tree)
+            if not config.secrets.uses_sops:
+                return ()
+            project = self._discovery(folder).partial_project(tree, config)
+        except NylError:
+            return ()  # Validation reports the error if the push changes the project.
+        from nyl.engine.commands.push_secrets import clear_text_errors
+
+        objects = self._trees.objects
+        published = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
+        return clear_text_errors(self._trees.repository, objects, project, self._files(tree), published)
+
+    def _files(self, tree: CommitTree) -> "SourceTree":
+        from nyl.units.source_tree import SourceTree
+
+        return SourceTree(tree.entries, self._trees.objects.read_many, self._caches[tree.project_folder], tree.commit)
 
     def _driver_of(self, unit: RenderedUnit) -> "Driver":
         return self._kinds.driver(unit.api_version, unit.kind)

@@ -53,6 +53,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
     diagnostics = (
         *check.cycle(),
         *check.promotions(),
+        *check.path_warnings(),
         *_secrets_warnings(project.config),
         *claim_problems(declared_claimants(project, folder, lambda: inputs.tree, workspace.driver_of), problems.keys()),
         *unreadable_warnings(project, root=workspace.root),
@@ -61,6 +62,8 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
         *tool_warnings(source, rendered, project),
     )
     diagnostics += _missing_unit_warnings(workspace, project, inputs, rendered)
+    if project.config.secrets.uses_sops:
+        diagnostics += _sops_warnings(workspace, project, check, at)
     if project.policies:
         from nyl.engine.prepare.policies import policy_problems
 
@@ -70,12 +73,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
         return Report(ReportKind.VALIDATE, sections, diagnostics=diagnostics, unit_count=check.unit_count)
     files = workspace.worktree_files if at is None else workspace.tree_at(at)
     if project.templates:
-        from nyl.engine.prepare.previews import template_problems
-
-        for template in project.templates.values():
-            diagnostics += template_problems(
-                workspace, project, template, lambda: inputs.tree, None, inputs.diagnostics
-            )
+        diagnostics += tuple(_template_problems(workspace, project, inputs, at))
     previews = (build_preview(each.name, each.labels, each.spec, each.location) for each in project.templates.values())
     selections = map(project.selected, (*project.environments.values(), *previews))
     diagnostics += tree_problems(project, workspace.repository, files)
@@ -211,6 +209,38 @@ def _selector_warning(environment: Environment) -> Diagnostic:
     return Diagnostic(
         Code.SELECTION_EMPTY, message, fix, Severity.WARNING, environment.name, None, environment.location
     )
+
+
+def _sops_warnings(
+    workspace: Workspace, project: Project, check: ProjectCheck, commit: str | None
+) -> tuple[Diagnostic, ...]:
+    from nyl.engine.prepare.secrets_checks import secret_requests, sops_warnings
+
+    warnings = list[Diagnostic]()
+    for name, units in check.units.items():
+        warnings += sops_warnings(workspace, project.environments[name], secret_requests(units.values()), commit)
+    if project.config.secrets.has_placeholder:
+        return tuple(warnings)
+    # The environments share the file, so each mistake is reported once.
+    return tuple(dict.fromkeys(replace(warning, environment=None) for warning in warnings))
+
+
+def _template_problems(
+    workspace: Workspace, project: Project, inputs: InputCheck, commit: str | None
+) -> Iterator[Diagnostic]:
+    from nyl.engine.prepare.previews import template_problems
+
+    def check_sample(preview: Environment, units: Iterable[CheckedUnit]) -> Iterator[Diagnostic]:
+        yield from inputs.diagnostics(preview, units)
+        if project.config.secrets.uses_sops:
+            from nyl.engine.prepare.secrets_checks import secret_requests, sops_warnings
+
+            # A real preview has another name than the sample.
+            requests = (request for request in secret_requests(units) if preview.name not in request.key)
+            yield from sops_warnings(workspace, preview, requests, commit)
+
+    for template in project.templates.values():
+        yield from template_problems(workspace, project, template, lambda: inputs.tree, None, check_sample)
 
 
 def _secrets_warnings(config: ProjectConfig) -> tuple[Diagnostic, ...]:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Self, cast
 
 from nyl.core.canonical import digest
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Problems
+from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.text import did_you_mean, suggest
 from nyl.engine.model.references import collect_cycles, cycle_of, cycles_of, dependency_order
 from nyl.engine.prepare.content import rooted
@@ -167,6 +167,13 @@ class ProjectCheck:
     def promotions(self) -> tuple[Diagnostic, ...]:
         """Return the errors in the PromotionPaths from or to the checked environments."""
         return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._others))
+
+    def path_warnings(self) -> tuple[Diagnostic, ...]:
+        """Return the warnings about the paths to the checked environments, unless an error may be their cause."""
+        project = self._project
+        if self.promotions() or any(any(source_errors(project, each)) for each in project.environments.values()):
+            return ()
+        return tuple(warning for name in self.units for warning in unused_path_warnings(project, name))
 
     def dependencies(self) -> Mapping[str, frozenset[str]]:
         """Return the producers of each checked environment, and of the environments that those depend on."""
@@ -326,6 +333,23 @@ def path_errors(project: Project, environments: Set[str], units_of: Renderings) 
             yield from _selector_errors(project, path, units)
             yield from _evidence_errors(project, path, units)
     yield from _cycle_errors(project, environments)
+
+
+def unused_path_warnings(project: Project, target: str) -> Iterator[Diagnostic]:
+    """Warn about each path that gives its target neither a commit nor values. A team may still use one as a gate."""
+    for path in project.paths_to(target):
+        if path.values or project.environments[target].source.promotion_path == path.name:
+            continue
+        yield Diagnostic(
+            Code.PROMOTION_UNUSED,
+            f"PromotionPath {path.name} does not change what {target} deploys, because it has no values and "
+            f"{target} does not take its commit from it.",
+            f"set `source: {{fromPromotion: {{path: {path.name}}}}}` in Environment {target}, "
+            "unless the path is only a gate",
+            Severity.WARNING,
+            target,
+            location=path.location,
+        )
 
 
 def source_errors(project: Project, environment: Environment) -> Iterator[NylError]:

@@ -87,6 +87,21 @@ def test_promoted_source_needs_one_incoming_path(
     assert text in f"{error.message} {error.fix}"
 
 
+@pytest.mark.parametrize(
+    ("fields", "target", "codes"),
+    [
+        ({}, {}, [Code.PROMOTION_UNUSED]),
+        ({}, {"source": {"revision": "main"}}, [Code.PROMOTION_UNUSED]),
+        ({}, {"source": {"fromPromotion": {"path": "release"}}}, []),
+        (selecting(output="version"), {}, []),
+    ],
+)
+def test_path_that_gives_its_target_nothing_causes_a_warning(
+    project: World, fields: dict[str, Any], target: dict[str, Any], codes: list[Code]
+) -> None:
+    assert [each.code for each in errors(path(project, **fields).environment("prod", **target))] == codes
+
+
 def test_attested_path_accepts_attestations_at_either_level(project: World) -> None:
     path(project, evidence="attested", requiredSoakTime="1h30m", **selecting(artifact="image", pointer="/reference"))
     assert errors(project.environment(attestations=["qa"])) == []
