@@ -49,7 +49,7 @@ _PLACEHOLDERS = {
 }
 _KEYS = {
     "orchestration": ("concurrency", "lease_grace", "resolution_timeout", "fail_on_failed_attestation"),
-    "secrets": ("provider", "file", "command"),
+    "secrets": ("provider", "file", "command", "redeploy"),
     "approval": ("lookup",),
     "hooks": ("plan", "block_on_leaving"),
     "cache": ("dir",),
@@ -93,6 +93,8 @@ class SecretsConfig(Struct, frozen=True):
     provider: SecretsProviderKind = SecretsProviderKind.ENV
     file: str | None = None
     command: tuple[str, ...] = ()
+    redeploy: bool = False
+    """Whether a rotated SOPS secret runs the units that have its old value."""
 
     @property
     def uses_sops(self) -> bool:
@@ -117,7 +119,8 @@ class SecretsConfig(Struct, frozen=True):
         def expand(text: str) -> str:
             return environment.join(_ENVIRONMENT_NAME.split(text))
 
-        return SecretsConfig(self.provider, self.file and expand(self.file), tuple(map(expand, self.command)))
+        file = self.file and expand(self.file)
+        return SecretsConfig(self.provider, file, tuple(map(expand, self.command)), self.redeploy)
 
 
 class ApprovalConfig(Struct, frozen=True):
@@ -395,7 +398,15 @@ def _secrets(reader: TomlReader, table: Mapping[str, Any]) -> SecretsConfig:
             f"the secrets provider `{provider}` requires `secrets.{required[0]}`.",
             f"add `{required[0]} = …` to the [secrets] section",
         )
-    config = SecretsConfig(provider, file, command)
+    redeploy = reader.take(table, section, "redeploy", False, _as_boolean, "true or false")
+    config = SecretsConfig(provider, file, command, redeploy)
+    if redeploy and not config.uses_sops:
+        reader.reject(
+            section,
+            "redeploy",
+            f"`secrets.redeploy` requires the provider `sops`, because nyl cannot detect a rotation with `{provider}`.",
+            "remove `redeploy`, and run `nyl reconcile --reapply` for the affected units after a rotation",
+        )
     key = "command" if provider is SecretsProviderKind.COMMAND else "file"
     for text in config.of("").templates:
         if unknown := _PLACEHOLDERS[key].search(text):

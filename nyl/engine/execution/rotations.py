@@ -1,30 +1,37 @@
-"""Name the units that last ran with a secret that has since changed in the SOPS file. See docs/guide/secrets.md.
+"""Find the units that last ran with a secret that has since changed in the SOPS file. See docs/guide/secrets.md.
 
 Secrets are not part of the execution key, because a rotation must not repeat a one-off script. Instead, each receipt
-records the versions of the unit's secrets, which are compared with the file.
+records the versions of the unit's secrets, which are compared with the file. With `secrets.redeploy`, the units that
+`engine/rules/rotations.py` allows run again. A warning lists the others.
 """
 
 from collections.abc import Collection, Iterator, Mapping
 from datetime import timedelta
+from functools import cached_property
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.core.text import enumerated
+from nyl.engine.execution.rotation_warnings import PendingRotation, is_one_off
+from nyl.engine.prepare.derived.edges import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
-from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
+from nyl.engine.rules.deployment import failed_executions
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
-from nyl.state.model.documents import ObservedUnit, Receipt
+from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
+from nyl.project.resources import EnvironmentSource
+from nyl.project.units import is_forward_only
+from nyl.state.model.documents import Condition, ConditionState, ObservedUnit, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.admission import secret_keys
 from nyl.units.driver import RecoveryPolicy
 
+_IMAGE_KIND = "OciImage"
 _REMINDER = timedelta(days=30)
 """How long after the file's last edit a one-off script is named, in an environment that deploys nothing."""
 
@@ -42,7 +49,8 @@ class Rotations:
         # Read now, so that no file or fetch can come between a unit's execution and its receipt.
         self._current = self._file.current
         self._unrecorded_versions = self._versions_in_source_commits()
-        self._initially_rotated = self._rotated({name: snapshot.observed.get(name) for name in self._keys})
+        self._old = [each for name in self._keys for each in self._old_secrets(name, snapshot.observed.get(name))]
+        self._redeploys = self._workspace.config.secrets.redeploy
 
     def check_file(self) -> list[Diagnostic]:
         """Raise NYL-SECRET-OUTDATED if the checkout would deploy replaced secrets. Return the warnings about it."""
@@ -53,15 +61,13 @@ class Rotations:
         source = self._prepared.source
         self._file.check_source(source, keys)
         self._file.check_deployed(self._snapshot.observed.values(), keys)
-        # A late CI job may finish with the deployed values. A rollback has no newer job that would follow it.
-        may_roll_back = bool(source.override or (source.promotion and source.promotion.rollback))
-        warnings = self._file.check_upstream(keys, stops=may_roll_back)
+        warnings = self._file.upstream_warnings(keys)
         if source.snapshot is None:  # --worktree requests the uncommitted changes
             warnings += self._file.uncommitted_warnings()
         return warnings
 
     def plan_warnings(
-        self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str]
+        self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str] = ()
     ) -> list[Diagnostic]:
         """Return a plan's warnings. A plan deploys nothing, so an outdated file does not stop it."""
         try:
@@ -73,38 +79,85 @@ class Rotations:
             return [replace(error.diagnostic, severity=Severity.WARNING)]
         return [*about_file, *self.warnings(resolutions, ledger, reapplied)]
 
+    def redeployed_keys(self, unit: str, observed: ObservedUnit | None) -> tuple[str, ...]:
+        """Return the rotated secrets for which `secrets.redeploy` runs a unit again."""
+        if not self._redeploys or unit not in self._keys:
+            return ()
+        return tuple(each.key for each in self._old_secrets(unit, observed) if self._can_redeploy(each))
+
     def with_versions(self, unit: str, receipt: Receipt) -> Receipt:
         """Add the versions of a unit's secrets to its new receipt, and those that other units have yet to receive."""
         current = self._current
-        pending = {key for name, keys in self._initially_rotated.items() if name != unit for key in keys}
+        pending = {each.key for each in self._old if each.unit != unit}
         versions = current.versions(self._keys.get(unit, ()))
         return replace(receipt, secret_versions=versions, reported_rotations=current.versions(pending))
 
     def warnings(
         self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str] = ()
     ) -> tuple[Diagnostic, ...]:
-        """Return one warning for all units that keep an old value, if there are any."""
-        units = self._prepared.units
-        others = self._keys.keys() - reapplied
-        idle = [name for name in others if _may_stay(units[name], resolutions[name], ledger)]
-        rotated = self._rotated({name: ledger.observed_of(name) for name in idle})
-        named = {name: keys for name in rotated if (keys := set(self._worth_naming(units[name], rotated[name])))}
-        if not named:
-            return ()
-        source = self._prepared.source
-        options = RunOptions(source.override, bool(source.worktree))
-        return with_run_options([self._warning(named)], self._prepared.name, options)
+        """Return a warning about the units that keep an old value, and one about a rotation that no merge deploys."""
+        prepared = self._prepared
+        names = [name for name in prepared.order if name in self._keys and name not in reapplied]
+        old = [each for name in names for each in self._old_secrets(name, ledger.observed_of(name))]
+        redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
+        running = {each.unit for each in redeployed}
+        failures = _failures(resolutions, ledger)
+        kept = [
+            each
+            for each in old
+            if each.unit not in running
+            and _may_stay(prepared.units[each.unit], resolutions[each.unit], ledger)
+            and self._is_worth_naming(each, failures)
+        ]
+        warnings = []
+        if kept:
+            affected = self._affected({each.key for each in kept}, failures)
+            can_redeploy = any(map(self._can_redeploy, kept))
+            warnings.append(self._pending(kept).reapply_warning(affected, can_redeploy=can_redeploy))
+        if redeployed and self._proposed and prepared.environment.source.promotion_path:
+            warnings.append(self._pending(redeployed).promoted_warning())
+        options = RunOptions(prepared.source.override, bool(prepared.source.worktree))
+        return with_run_options(warnings, prepared.name, options)
 
-    def _rotated(self, observed: Mapping[str, ObservedUnit | None]) -> dict[str, set[str]]:
-        """Return the keys whose versions differ from those of each unit's receipt."""
-        rotated = {}
-        for name, document in observed.items():
-            if document is None or document.receipt is None:
-                continue
-            deployed = document.receipt.secret_versions or self._unrecorded_versions.get(name, {})
-            current = self._current.versions(self._keys[name] & deployed.keys())
-            rotated[name] = {key for key, version in current.items() if version != deployed[key]}
-        return rotated
+    def _old_secrets(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:
+        """Yield the versions in a unit's receipt that the file has replaced."""
+        if observed is None or observed.receipt is None:
+            return
+        recorded = observed.receipt.secret_versions
+        deployed = recorded or self._unrecorded_versions.get(name, {})
+        for key, version in self._current.versions(self._keys[name] & deployed.keys()).items():
+            if version != deployed[key]:
+                response = self._response(self._prepared.units[name], key, is_recorded=bool(recorded))
+                yield OldSecret(name, key, deployed[key], response)
+
+    def _response(self, unit: CheckedUnit, key: str, *, is_recorded: bool) -> Response:
+        # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
+        if key not in unit.rendered.secrets.values():
+            return Response.IGNORES
+        desired = self._snapshot.desired.get(unit.name)
+        if desired is not None and desired.hold is not None:
+            return Response.HELD
+        if unit.rendered.kind == _IMAGE_KIND:
+            return Response.IGNORES
+        if recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE:
+            return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
+        # The unit received the checkout's secrets, which are its source commit's only if the environment runs HEAD.
+        if not is_recorded and self._prepared.environment.source != EnvironmentSource():
+            return Response.UNKNOWN
+        return Response.RUNS
+
+    def _can_redeploy(self, secret: OldSecret) -> bool:
+        return secret.response is Response.RUNS and secret.key not in self._withheld
+
+    @cached_property
+    def _withheld(self) -> set[str]:
+        """Decided once, so that a run does not change its mind after some units have received the new value."""
+        return withheld_keys(self._old, self._unmerged)
+
+    @cached_property
+    def _unmerged(self) -> set[str]:
+        keys = set[str]().union(*self._keys.values())
+        return keys - self._file.merged_keys(self._prepared.source, keys)
 
     def _versions_in_source_commits(self) -> dict[str, dict[str, str]]:
         """Return the versions for the units whose receipts have none, such as those of earlier releases."""
@@ -116,15 +169,19 @@ class Rotations:
         self._file.fetch(commits.values())
         return {name: self._file.at(commit).versions(self._keys[name]) for name, commit in commits.items()}
 
-    def _worth_naming(self, unit: CheckedUnit, keys: set[str]) -> Iterator[str]:
-        for key in keys:
-            # The branch under review is behind. It does not undo the rotation.
-            if self._proposed and key in self._file.replaced_keys(self._prepared.source):
-                continue
-            # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
-            may_never_rerun = _is_one_off(unit) or key not in unit.rendered.secrets.values()
-            if not (may_never_rerun and self._was_reported(key)):
-                yield key
+    def _is_worth_naming(self, secret: OldSecret, failed: Collection[str]) -> bool:
+        # The branch under review is behind. It does not undo the rotation.
+        if self._proposed and secret.key in self._file.replaced_keys(self._prepared.source):
+            return False
+        unit = self._prepared.units[secret.unit]
+        may_never_rerun = is_one_off(unit) or secret.key not in unit.rendered.secrets.values()
+        if not (may_never_rerun and self._was_reported(secret.key)):
+            return True
+        # The reminder continues while the unit blocks the rotation, or another unit fails with the new value.
+        if self._redeploys and secret in obstacles(self._old):
+            return True
+        first_attempts = {(each.key, each.version) for each in self._old if each.unit in failed}
+        return secret.response is Response.UNSAFE and (secret.key, secret.version) in first_attempts
 
     def _was_reported(self, key: str) -> bool:
         """Return whether an earlier deployment has reported a key's rotation, or the reminder has expired."""
@@ -135,28 +192,24 @@ class Rotations:
         receipts = (each.receipt for each in self._snapshot.observed.values() if each.receipt)
         return any(receipt.reported_rotations.get(key) == version for receipt in receipts)
 
-    def _warning(self, rotated: Mapping[str, set[str]]) -> Diagnostic:
-        environment = self._prepared.name
-        units = [self._prepared.units[name] for name in self._prepared.order if name in rotated]
-        names = [unit.name for unit in units]
-        reapply = command(
-            "reconcile",
-            environment,
-            unit=names,
-            reapply=True,
-            reason="rotation",
-            approve=[unit.name for unit in units if _is_approved_by_name(unit)],
-            local=self._workspace.is_local,
+    def _affected(self, keys: set[str], failures: Mapping[str, Condition]) -> dict[str, Condition]:
+        """Return the failures of the units that use these keys, and of their dependents."""
+        units = self._prepared.units
+        readers = {name for name, requested in self._keys.items() if requested & keys}
+        return {name: failures[name] for name in failures if reachable(name, lambda each: units[each].needs) & readers}
+
+    def _pending(self, secrets: list[OldSecret]) -> PendingRotation:
+        keys = {each.key for each in secrets}
+        return PendingRotation(
+            self._prepared,
+            self._file.name,
+            tuple(secrets),
+            is_proposed=self._proposed is not None,
+            is_local=self._workspace.is_local,
+            redeploys=self._redeploys,
+            obstacles=tuple(each for each in obstacles(self._old) if each.key in keys),
+            unmerged=frozenset(keys & self._unmerged),
         )
-        fix = Sentence("after the merge, run " if self._proposed else "run ", reapply)
-        if one_offs := [unit.name for unit in units if _is_one_off(unit)]:
-            fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
-        # Versions have no order, and someone may have deployed a rotation before merging it.
-        fix = Sentence(fix, "; if the deployed value is the newer one, merge it instead")
-        keys = enumerated(sorted(set[str]().union(*rotated.values())))
-        message = f"{self._file.name} has a different value for {keys} than these units last ran with: "
-        message += enumerated(names)
-        return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, environment)
 
 
 def _proposed_commit(invocation: Invocation, prepared: PreparedEnvironment) -> str | None:
@@ -178,14 +231,13 @@ def _may_stay(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool
         return False
     if resolution.status is DecisionStatus.BLOCKED:
         return not forward_only_commit(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
+    # Without its fingerprint, a unit is ready although it may be current.
+    if resolution.status is DecisionStatus.READY:
+        return resolution.key is None and not failed_executions(ledger, [unit.name])
     return resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)
 
 
-def _is_one_off(unit: CheckedUnit) -> bool:
-    return unit.is_script and recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE
-
-
-def _is_approved_by_name(unit: CheckedUnit) -> bool:
-    """A unit with an approval policy and a plan waits instead, because the reader has not seen that plan."""
-    needs_review = unit.rendered.approval is not None and unit.reports_digest
-    return needs_approval_to_rerun(unit) and not needs_review
+def _failures(resolutions: Mapping[str, Resolution], ledger: Ledger) -> dict[str, Condition]:
+    """Return the failures that a retry could resolve. An uncertain unit needs a look at its effects instead."""
+    conditions = failed_executions(ledger, (name for name, each in resolutions.items() if not each.is_skipped))
+    return {name: condition for name, condition in conditions.items() if condition.state is ConditionState.FAILED}

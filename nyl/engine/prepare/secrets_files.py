@@ -4,8 +4,8 @@ Units receive the secrets of the working tree, because those of the source commi
 rollback. An outdated checkout would therefore deploy replaced secrets with a newer commit's code.
 
 A run stops if the source commit or the deployed units have a newer value of a secret that it uses. If the checkout is
-only behind a rotation that is not deployed yet, a rollback or a run with `--source` stops and other runs warn. Newer
-values are searched for in the source commit, on the checkout's branch and on the default branch.
+only behind a rotation that is not deployed yet, the run warns. Newer values are searched for in the source commit, on
+the checkout's branch and on the default branch.
 """
 
 import os
@@ -33,6 +33,7 @@ from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 
 _IN_WORKFLOW = "start the workflow from a commit that has the newer file"
+_NO_ACTION = "no action is needed, because no unit has received the newer value"
 
 
 class _Newer(Struct, frozen=True):
@@ -84,7 +85,7 @@ class SecretsFile:
         fix = f"run `git merge {commit}` or check out that commit, and try again"
         for tip in self._tips:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
-                fix = self._update_step(tip)
+                fix = self._update_step(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
         raise self._outdated(f"commit {commit}, which {self._environment} deploys", fix)
 
     def check_deployed(self, observed: Iterable[ObservedUnit], keys: Collection[str]) -> None:
@@ -101,21 +102,31 @@ class SecretsFile:
                     is_from_tip = newer.is_descendant or self.at(tip).versions([key]).get(key) == version
                     if key in newer.keys and is_from_tip:
                         other = f"{self._branch(tip)}, and unit {document.unit.name} last ran with another {key}"
-                        raise self._outdated(other, self._update_step(tip))
+                        raise self._outdated(other, self._update_step(tip, may_pull=self._is_own_branch(tip)))
+
+    def merged_keys(self, source: Source, keys: Collection[str]) -> set[str]:
+        """Return the keys whose value is in the source commit or on the default branch, and has no newer one."""
+        commits = [source.tip]
+        if self._proposed:
+            commits.append(self._proposed)
+        with suppress(NylError):  # There may be no default branch.
+            commits += self._tips_of(self._remote.default_pattern)
+        current = self.current.versions(keys).items()
+        merged = {key for commit in commits for key, _ in self.at(commit).versions(keys).items() & current}
+        return merged - self.replaced_keys(source)
 
     def replaced_keys(self, source: Source) -> frozenset[str]:
         """Return the keys that have a newer value upstream or in the source commit."""
         return self._newer(source.tip).keys.union(*(newer.keys for newer in self._newer_tips.values()))
 
-    def check_upstream(self, keys: Collection[str], *, stops: bool = False) -> list[Diagnostic]:
-        """Warn if the checkout is behind a rotation of these keys. With `stops`, raise NYL-SECRET-OUTDATED instead."""
+    def upstream_warnings(self, keys: Collection[str]) -> list[Diagnostic]:
+        """Warn if the checkout is behind a rotation of these keys. Call it after `check_deployed`."""
         for tip, newer in self._newer_tips.items():
             replaced = sorted(newer.keys.intersection(keys))
             if replaced and newer.is_descendant:
                 other = f"{self._branch(tip)}, which has changed {enumerated(replaced)}"
-                error = self._outdated(other, self._update_step(tip))
-                if stops:
-                    raise error
+                step = self._update_step(tip, may_pull=self._is_own_branch(tip))
+                error = self._outdated(other, f"to deploy the newer value too, {step}", _NO_ACTION)
                 return [replace(error.diagnostic, severity=Severity.WARNING)]
         return []
 
@@ -131,24 +142,29 @@ class SecretsFile:
                 self._environment,
             )
 
-    def _outdated(self, other: str, fix: str) -> NylError:
+    def _outdated(self, other: str, fix: str, in_workflow: str = _IN_WORKFLOW) -> NylError:
         message = f"The checkout has an older {self.name} than {other}."
-        step = Sentence(Phrase(fix, in_workflow=_IN_WORKFLOW))
+        step = Sentence(Phrase(fix, in_workflow=in_workflow))
         return NylError(Code.SECRET_OUTDATED, message, step, environment=self._environment)
 
-    def _update_step(self, tip: str) -> str:
-        """Return how to get a tip's secrets. Pulling another branch would add unreleased code to a hotfix."""
-        remote = self._remote
-        ref = self._tips[tip]
-        newer = self._newer_tips[tip]
-        is_own_branch = remote.spelled(ref) in remote.branch_names if remote.branch_names else newer.is_descendant
-        if is_own_branch:
-            return remote.update_step(ref, tip)
+    def _update_step(self, tip: str, *, may_pull: bool) -> str:
+        """Return how to get a tip's secrets. Pulling would add unreleased code to a tag, a hotfix or a release."""
+        if may_pull:
+            return self._remote.update_step(self._tips[tip], tip)
+        retry = ", then commit, push and try again" if self._remote.branch_names else " and try again"
         path = self._path(self._workspace.project_folder, self.name)
+        newer = self._newer_tips[tip]
         has_own_changes = self.current.changed_keys(self.at(tip)) != newer.keys or any(self.uncommitted_warnings())
-        if has_own_changes or path is None or self._workspace.listing(tip).find(path) is None:
-            return f"copy the newer values from {self._branch(tip)} with `sops edit`, then commit, push and try again"
-        return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`, then commit, push and try again"
+        # If the tip reads another file, the one with the checkout's name is missing there, or stale.
+        if has_own_changes or path is None or path != self._path_at(tip):
+            return f"copy the newer values from {self._branch(tip)} with `sops edit`{retry}"
+        return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`{retry}"
+
+    def _is_own_branch(self, tip: str) -> bool:
+        return self._remote.spelled(self._tips[tip]) in self._remote.branch_names
+
+    def _is_detached_behind(self, tip: str) -> bool:
+        return not self._remote.branch_names and self._newer_tips[tip].is_descendant
 
     def _branch(self, tip: str) -> str:
         return f"branch {self._remote.spelled(self._tips[tip]).removeprefix('refs/heads/')}"
@@ -158,11 +174,14 @@ class SecretsFile:
         """The tips of the default branch and of the checkout's branch, with their refs."""
         remote = self._remote
         with suppress(NylError):  # There may be no default branch, and a teardown does not need the project's remote.
-            refs = (remote.default_pattern, *remote.branch_names)
-            if remote.is_embedded:
-                return {tip: ref for ref in refs for tip in remote.known_tips([ref])}
-            return {tip: ref for ref, tip in remote.tips(*refs).items()}
+            return self._tips_of(remote.default_pattern, *remote.branch_names)
         return {}
+
+    def _tips_of(self, *refs: str) -> dict[str, str]:
+        remote = self._remote
+        if remote.is_embedded:
+            return {tip: ref for ref in refs for tip in remote.known_tips([ref])}
+        return {tip: ref for ref, tip in remote.tips(*refs).items()}
 
     @cached_property
     def _newer_tips(self) -> Mapping[str, _Newer]:
@@ -185,14 +204,19 @@ class SecretsFile:
         workspace = self._workspace
         if workspace.objects.resolve(commit) is None:
             return SopsFile()
-        name = self.name
-        with suppress(NylError):  # The commit's nyl.toml may be missing or invalid.
-            name = self._name(workspace.config_at(commit).secrets) or name
-        path = self._path(workspace.folder_at(commit), name)
+        path = self._path_at(commit)
         entry = workspace.listing(commit).find(path) if path else None
         if entry is None or not entry.is_regular:
             return SopsFile()
-        return parse_sops_file(workspace.objects.read(entry.oid), name)
+        return parse_sops_file(workspace.objects.read(entry.oid), self._name_at(commit))
+
+    def _path_at(self, commit: str) -> str | None:
+        return self._path(self._workspace.folder_at(commit), self._name_at(commit))
+
+    def _name_at(self, commit: str) -> str:
+        with suppress(NylError):  # The commit's nyl.toml may be missing or invalid.
+            return self._name(self._workspace.config_at(commit).secrets) or self.name
+        return self.name
 
     def _name(self, config: SecretsConfig) -> str:
         return config.of(secrets_name(self._workspace, self._environment)).file or ""
@@ -211,7 +235,7 @@ def check_recorded_secrets(workspace: Workspace, snapshot: StateSnapshot, units:
         return []
     file = SecretsFile(workspace, snapshot.environment)
     file.check_deployed(snapshot.observed.values(), keys)
-    return [*file.check_upstream(keys), *file.uncommitted_warnings()]
+    return [*file.upstream_warnings(keys), *file.uncommitted_warnings()]
 
 
 def recorded_keys(snapshot: StateSnapshot, units: Iterable[str]) -> set[str]:

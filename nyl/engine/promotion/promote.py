@@ -5,7 +5,7 @@ The promotion is checked first: the target must validate with the new record.
 
 import re
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -238,9 +238,10 @@ class _Promoter:
         promotion = decide(search)
         previous = _document(search.previous)
         if promotion is None:
+            notices = rejection_notice(search, search.record, Severity.WARNING) if search.record else ()
             return StateChange(
                 details={"outcome": "unchanged", "record": previous, "previous": previous},
-                diagnostics=rejection_notice(search, search.record, Severity.WARNING) if search.record else (),
+                diagnostics=(*notices, *_secret_warnings(workspace, self._target, snapshot)),
             )
         check_allowed_source(workspace, self._target, str(workspace.head))
         record = promotion_record(search, promotion, requester, self._source_units or {})
@@ -248,6 +249,9 @@ class _Promoter:
         check_allowed_source(workspace, self._target, record.source_commit)
         _check_target(workspace, self._target, record, snapshot.promotions)
         reruns = _check_rollback(workspace, self._target, record, snapshot) if record.rollback else ()
+        # The warning's command must suit the state that this command leaves, or it would omit the release's units.
+        left = snapshot if request.dry_run else _with_record(snapshot, record)
+        secrets = _secret_warnings(workspace, self._target, left)
         if not request.dry_run:  # Summaries may take more history than the decision did.
             record = with_summaries(record, search, promotion.state)
         if workspace.cancelled():
@@ -262,7 +266,7 @@ class _Promoter:
                 "previous": previous,
                 "skipped": _skipped(search, promotion),
             },
-            diagnostics=(*promotion_warnings(search, promotion, record), *reruns),
+            diagnostics=(*promotion_warnings(search, promotion, record), *secrets, *reruns),
         )
 
 
@@ -382,6 +386,20 @@ def _check_rollback(
             problems.add(problem)
         problems.raise_any()
     return _rerun_warnings(name, survey)
+
+
+def _secret_warnings(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> list[Diagnostic]:
+    """Warn about the target's rotated secrets. They are only advice, so an error does not prevent the promotion."""
+    if not workspace.config.secrets.uses_sops:
+        return []
+    with suppress(NylError):
+        source = _source(workspace, environment, snapshot.promotions)
+        if source is None:
+            return []
+        with _open_target(workspace, environment, source) as invocation:
+            prepared = invocation.prepare(environment.name)
+            return survey_environment(invocation, prepared, snapshot, evaluates_fingerprints=False).secret_warnings()
+    return []
 
 
 def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:

@@ -8,7 +8,8 @@ readable passes through four steps:
 
 1. `_evaluate` computes its execution key.
 2. `_compare_with_state` makes it ready if that key differs from its receipt's, if its last execution may be retried,
-   or if a dependency with `rerun: true` has run since. An execution that may not be retried stops it, whatever the key.
+   if a dependency with `rerun: true` has run since, or for a rotated secret. An execution that may not be retried stops
+   it, whatever the key.
 3. `_resolve_forward_only` skips it if it is forward-only and the source commit has an older version.
 4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
    the unit wait if the execution needs an approval.
@@ -44,6 +45,7 @@ from nyl.engine.rules.decision import (
     decide_blocked,
     decide_kept,
     decide_rerun,
+    decide_rotation,
     decide_unevaluated,
     forward_only_commit,
     is_reverted_failure,
@@ -68,7 +70,7 @@ from nyl.engine.rules.retests import Retest, RetestMethod, outdating_dependency,
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import declared_names
-from nyl.state.model.documents import InputRecord, LifecycleState, Provenance
+from nyl.state.model.documents import InputRecord, LifecycleState, ObservedUnit, Provenance
 from nyl.units.driver import RecoveryPolicy
 
 InputsOf = Callable[[CheckedUnit, Mapping[str, Any]], InputRecord | None]
@@ -84,6 +86,9 @@ Reviewer = Callable[[CheckedUnit, str, Mapping[str, Any]], ReviewDecision]
 
 IsOlder = Callable[[str, str], bool | None]
 """Returns whether the source has an older version of a unit than a recorded commit, or None if that is unknown."""
+
+RotatedSecrets = Callable[[str, ObservedUnit | None], tuple[str, ...]]
+"""Returns the keys of the secrets for which a unit with this record runs again."""
 
 _Producers = Mapping[UnitAddress, ProducerReceipt | Unavailable]
 
@@ -181,6 +186,7 @@ class Resolver:
         review: Reviewer | None = None,
         promotions: Promotions | None = None,
         source: SourceFacts | None = None,
+        rotated: RotatedSecrets | None = None,
     ) -> None:
         """Resolve all units. `order` lists each producer before its consumers."""
         self._units = units
@@ -198,6 +204,7 @@ class Resolver:
         self._rules = rules or RunRules()
         self._review = review
         self._source = source or SourceFacts()
+        self._rotated = rotated
 
         self.resolutions: dict[str, Resolution] = {}
         self._awaited: dict[str, set[str]] = {}
@@ -602,6 +609,8 @@ class Resolver:
             retries=self._rules.retries,
         )
         decision = decide_rerun(decision, evaluation.inputs, observed)
+        if self._rotated is not None:
+            decision = decide_rotation(decision, self._rotated(unit.name, observed))
         if decision.status is DecisionStatus.READY:
             # A unit must not start if its record cannot be stored.
             error = _size_error(unit, evaluation.spec)

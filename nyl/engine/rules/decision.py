@@ -4,16 +4,17 @@ If you edit one of a unit's files, its execution key no longer matches its recei
 does the same after a retryable failure, or an interrupted execution that is safe to repeat. After any other failure or
 interruption, the unit waits for `nyl recover`, even if a later commit changes its key.
 
-A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`, and
-`permit` runs it for --reapply, for drift or after `nyl exec`. `permit` also decides whether it needs an approval.
-`retests.py` runs it to repeat an outdated test. `engine/resolution/resolver.py` calls these rules in that order.
+A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`,
+`decide_rotation` for a rotated secret, and `permit` for --reapply, for drift or after `nyl exec`. `permit` also decides
+whether it needs an approval. `retests.py` runs it to repeat an outdated test. `engine/resolution/resolver.py` calls
+these rules in that order.
 
 Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
 
 See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from itertools import combinations, islice
 from typing import Any
@@ -25,6 +26,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.manual import IF_REWRITTEN
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.stops import DRIFT, INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, GrantedOptions, Stop
 from nyl.engine.rules.approvals import (
     MANUAL_APPROVAL,
@@ -220,6 +222,18 @@ def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: Obser
         return decision
     reason = rerun_reason(inputs, observed.receipt)
     return Decision(DecisionStatus.READY, reason) if reason else decision
+
+
+def decide_rotation(decision: Decision, keys: Sequence[str]) -> Decision:
+    """Make a current unit run again if `secrets.redeploy` deploys a new value of these secrets to it."""
+    if decision.status is DecisionStatus.CURRENT and keys:
+        return Decision(DecisionStatus.READY, rotation_reason(keys))
+    return decision
+
+
+def rotation_reason(keys: Sequence[str]) -> str:
+    """Explain why a unit runs for rotated secrets."""
+    return f"{'secret' if len(keys) == 1 else 'secrets'} {enumerated(keys)} changed"
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:

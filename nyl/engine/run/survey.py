@@ -3,9 +3,10 @@
 A survey is the status of every unit, found without the lease and without writing, as for `nyl plan` or `nyl status`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -45,6 +46,9 @@ from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.reviews import limit_work
 from nyl.state.model.snapshot import StateSnapshot
 
+if TYPE_CHECKING:
+    from nyl.engine.execution.rotations import Rotations
+
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)
 
 
@@ -58,6 +62,7 @@ class Survey(Struct, frozen=True):
     leaving: tuple[Leaving, ...]
     deletions: Deletions
     warnings: tuple[Diagnostic, ...] = ()
+    rotations: "Rotations | None" = None
 
     @property
     def promotions(self) -> Promotions:
@@ -68,6 +73,18 @@ class Survey(Struct, frozen=True):
     def attestations(self) -> AttestationReports:
         """The attestations of the declared units."""
         return AttestationReports(self.prepared.units, self.resolutions, self.ledger)
+
+    def rotated_secrets(self, unit: str) -> tuple[str, ...]:
+        """Return the rotated secrets for which a unit runs again, even if it is still blocked."""
+        if self.rotations is None:
+            return ()
+        return self.rotations.redeployed_keys(unit, self.ledger.observed_of(unit))
+
+    def secret_warnings(self, reapplied: Collection[str] = ()) -> list[Diagnostic]:
+        """Return the warnings about the SOPS file and its rotations. They need no key, but may need a fetch."""
+        if self.rotations is None:
+            return []
+        return self.rotations.plan_warnings(self.resolutions, self.ledger, reapplied)
 
     def errors(self, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
         """Return the resolution errors, limited to `only` if given, and the scripts that a rollback skips."""
@@ -104,6 +121,17 @@ class SurveyStart(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...]
 
 
+def read_rotations(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
+) -> "Rotations | None":
+    """Compare the SOPS file with the state. Return None for the other providers, whose rotations are invisible."""
+    if not invocation.workspace.config.secrets.uses_sops:
+        return None
+    from nyl.engine.execution.rotations import Rotations
+
+    return Rotations(invocation, prepared, snapshot)
+
+
 def resolve_environment(
     invocation: Invocation,
     prepared: PreparedEnvironment,
@@ -114,6 +142,7 @@ def resolve_environment(
     slots: SlotPool | None,
     preceding: Mapping[str, UpstreamOutcome] | None = None,
     own: OwnInputs | None = None,
+    rotations: "Rotations | None" = None,
 ) -> Resolver:
     """Import dead runs into a ledger, apply the ownership set to it, and resolve every unit.
 
@@ -157,6 +186,7 @@ def resolve_environment(
         own.complete,
         promotions=own.promotions,
         source=source,
+        rotated=rotations.redeployed_keys if rotations else None,
     )
     needs = partial(_declared_needs, prepared, resolver, is_plan=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
@@ -227,6 +257,7 @@ def finish_survey(
         planned=only if start.planning else None,
         retested=only if start.planning else frozenset(),
     )
+    rotations = read_rotations(invocation, prepared, start.snapshot)
     resolver = resolve_environment(
         invocation,
         prepared,
@@ -236,6 +267,7 @@ def finish_survey(
         slots=start.slots,
         preceding=preceding,
         own=start.own,
+        rotations=rotations,
     )
     plan_warnings = []
     if start.planning:
@@ -247,7 +279,7 @@ def finish_survey(
     effect = partial(deletions.effect_of, lifecycle.kinds)
     leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
     warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings)
-    return Survey(prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings)
+    return Survey(prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings, rotations)
 
 
 def _limit_plan(

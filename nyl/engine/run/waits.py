@@ -7,6 +7,7 @@ from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import ProducerWait
 from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.producers import Unavailable
+from nyl.engine.rules.decision import rotation_reason
 from nyl.engine.rules.execution_key import changed_inputs, rerun_dependencies
 from nyl.engine.rules.retests import RetestMethod, has_own_result, retest_method
 from nyl.engine.run.survey import Survey
@@ -23,6 +24,8 @@ def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress]
     promoted = survey.promotions.values(unit)
     recorded = survey.ledger.desired_of(row.unit)
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted)
+    if changed is not None and (keys := survey.rotated_secrets(row.unit)):
+        changed = replace(changed, other=(*changed.other, rotation_reason(keys)))
     return replace(row, wait=wait, changed=changed)
 
 

@@ -52,6 +52,7 @@ GUARDS: dict[str, str] = {
     "project/sops_files": "",
     "prepare/secrets_files": "",
     "execution/rotations": "",
+    "rules/rotations": "",
 }
 """Modules, each with its functions that only choose a message and are therefore left out.
 

@@ -12,8 +12,24 @@ from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.project.resources import EnvironmentSource
 from nyl.units.commands.driver import CommandDriver
-from tests.engine.builders import COMMAND, NOW, Estate, S, StillClock, codes, desired, observed, receipt, snapshot, unit
+from tests.engine.builders import (
+    COMMAND,
+    HOLD,
+    NOW,
+    Estate,
+    S,
+    StillClock,
+    codes,
+    desired,
+    environment,
+    failed,
+    observed,
+    receipt,
+    snapshot,
+    unit,
+)
 from tests.engine.projects import refusal
 from tests.engine.promotion.records import promoted
 from tests.engine.resolution.jobs import prepared, worktree_source
@@ -22,6 +38,8 @@ from tests.git.named_commits import NamedCommits
 
 OLD = "oldold"
 NEW = "newnew"
+CONFIG = '[secrets]\nprovider = "sops"\nfile = "secrets.env"\n'
+PROMOTED = EnvironmentSource(promotion_path="release")
 OUTDATED = Code.SECRET_OUTDATED.value
 ROTATED = Code.SECRET_ROTATED.value
 
@@ -33,7 +51,7 @@ def secrets(version, days=1):
 
 @pytest.fixture(scope="module")
 def commits(tmp_path_factory):
-    config = {"nyl.toml": '[secrets]\nprovider = "sops"\nfile = "secrets.env"\n'}
+    config = {"nyl.toml": CONFIG}
     history = {"old": config | secrets(OLD), "new: old": secrets(NEW), "forgotten: old": secrets(NEW, days=31)}
     branches = {"hotfix: old": {}, "undated: old": {"secrets.env": secrets(NEW)["secrets.env"].splitlines()[0]}}
     return NamedCommits(tmp_path_factory.mktemp("commits")).add(history | branches)
@@ -43,15 +61,17 @@ def commits(tmp_path_factory):
 def checkout(commits, tmp_path):
     """Return the function that checks out a commit. The branch `main` has rotated the secret."""
 
-    def checkout(head):
-        commits.switch(commits.repository(tmp_path, {"main": "new"}), head)
+    def checkout(head, *, main="new", redeploy=False):
+        commits.switch(commits.repository(tmp_path, {"main": main}), head)
+        if redeploy:
+            (tmp_path / "nyl.toml").write_text(f"{CONFIG}redeploy = true\n")
         return Workspace.open(tmp_path, commits.environ, StillClock(), lambda _: None)
 
     return checkout
 
 
-def reader(name="db", **spec):
-    return replace(unit(name, **{"idempotent": True} | spec), secrets={"TOKEN": "token"})
+def reader(name="db", *needs, **spec):
+    return replace(unit(name, *needs, **{"idempotent": True} | spec), secrets={"TOKEN": "token"})
 
 
 def ran_with(version, name="db", **fields):
@@ -61,30 +81,29 @@ def ran_with(version, name="db", **fields):
 class Run:
     """A run of units that receive the secret `token`."""
 
-    def __init__(self, workspace, *recorded, units=None, source=None, base_branch=None, driver=COMMAND):
+    def __init__(self, workspace, *recorded, units=None, source=None, base_branch=None, driver=COMMAND, follows=None):
         declared = [reader()] if units is None else units
-        self._prepared = prepared(source or Source(workspace.head), *declared, driver=driver)
+        dev = replace(environment(), source=follows or EnvironmentSource())
+        self._prepared = prepared(source or Source(workspace.head), *declared, declared=dev, driver=driver)
         self._state = snapshot(*recorded)
         invocation = SimpleNamespace(workspace=workspace, base_branch=base_branch)
         self.rotations = Rotations(invocation, self._prepared, self._state)
 
     def plan(self, status=DecisionStatus.CURRENT, **resolution):
         resolutions = dict.fromkeys(self._prepared.units, Resolution(Decision(status), **resolution))
-        return self.rotations.plan_warnings(resolutions, Estate(state=self._state).ledger(), ())
+        return self.rotations.plan_warnings(resolutions, Estate(state=self._state).ledger())
+
+    def redeployed(self):
+        observed = self._state.observed
+        return [name for name in self._prepared.order if self.rotations.redeployed_keys(name, observed.get(name))]
 
 
 @table(
     "choice",
-    {"--source": {"override": "v1"}, "a promoted rollback": {"promotion": promoted(S, rollback=True)}},
+    {"a late job": {}, "--source": {"override": "v1"}, "a rollback": {"promotion": promoted(S, rollback=True)}},
 )
-def test_a_rollback_stops_if_the_checkout_is_behind_a_rotation(commits, checkout, choice):
-    run = Run(checkout("old"), source=Source(commits["old"], **choice))
-    refusal(run.rotations.check_file, Code.SECRET_OUTDATED)
-
-
-@pytest.mark.parametrize("promotion", [None, promoted(S)], ids=["a branch", "a promotion"])
-def test_a_late_job_may_finish_with_the_deployed_secret(commits, checkout, promotion):
-    run = Run(checkout("old"), ran_with(OLD), source=Source(commits["old"], promotion=promotion))
+def test_a_rotation_that_is_not_deployed_stops_nothing(commits, checkout, choice):
+    run = Run(checkout("old"), ran_with(OLD), source=Source(commits["old"], **choice))
     assert codes(run.rotations.check_file()) == [OUTDATED]
 
 
@@ -149,7 +168,8 @@ def test_a_receipt_without_versions_had_those_of_its_source_commit(commits, chec
     "spec, resolution, expected",
     {
         "drifted": ({}, {"status": DecisionStatus.DRIFTED}, [ROTATED]),
-        "it runs anyway": ({}, {"status": DecisionStatus.READY}, []),
+        "it runs anyway": ({}, {"status": DecisionStatus.READY, "key": "new"}, []),
+        "its fingerprint is not evaluated": ({}, {"status": DecisionStatus.READY}, [ROTATED]),
         "blocked": ({}, {"status": DecisionStatus.BLOCKED}, [ROTATED]),
         "blocked and forward-only": ({"forwardOnly": True}, {"status": DecisionStatus.BLOCKED}, []),
         "current and forward-only": ({"forwardOnly": True}, {}, [ROTATED]),
@@ -209,3 +229,122 @@ def test_the_advice_approves_no_plan_that_the_reader_has_not_seen(checkout, spec
     (warning,) = Run(checkout("new"), ran_with(OLD), units=[reader(**spec), reader("web")]).plan()
     assert warning.fix.startswith(f"run `nyl reconcile -e dev --unit db --reapply --reason rotation{approval}`")
     assert ("safe to repeat" in warning.fix) is ("idempotent" in spec)
+
+
+@table(
+    "db, expected",
+    {
+        "idempotent": (reader(), ["db", "web"]),
+        "an image": (replace(reader(), kind="OciImage"), ["web"]),
+        "a migration": (reader(idempotent=False, forwardOnly=True), ["web"]),
+        "a one-off script": (reader(idempotent=False), []),
+    },
+)
+def test_redeploy_runs_all_units_that_keep_a_secret_or_none(checkout, db, expected):
+    run = Run(checkout("new", redeploy=True), ran_with(OLD), ran_with(OLD, "web"), units=[db, reader("web")])
+    assert run.redeployed() == expected
+
+
+@pytest.mark.parametrize(("redeploy", "version"), [(False, OLD), (True, NEW)])
+def test_no_unit_runs_without_the_setting_or_without_a_rotation(checkout, redeploy, version):
+    assert Run(checkout("new", redeploy=redeploy), ran_with(version)).redeployed() == []
+
+
+def test_a_secret_that_only_the_driver_reads_runs_no_unit(checkout):
+    driver = CommandDriver()
+    driver.secrets = lambda _: ["token"]
+    run = Run(checkout("new", redeploy=True), ran_with(OLD), units=[unit("db", idempotent=True)], driver=driver)
+    assert run.redeployed() == []
+
+
+def test_a_redeployed_rotation_needs_no_warning(checkout):
+    assert Run(checkout("new", redeploy=True), ran_with(OLD)).plan(DecisionStatus.BLOCKED) == []
+
+
+def test_a_held_unit_withholds_the_rotation(checkout):
+    held = desired(hold=HOLD), ran_with(OLD)[1]
+    run = Run(checkout("new", redeploy=True), held, ran_with(OLD, "web"), units=[reader(), reader("web")])
+    (warning,) = run.plan()
+    assert run.redeployed() == []
+    assert warning.message.endswith("because db is held.")
+    assert warning.fix.startswith("resume db first")
+
+
+def test_a_script_is_named_for_as_long_as_it_withholds_the_rotation(checkout):
+    workspace = checkout("forgotten", main="forgotten", redeploy=True)
+    (warning,) = Run(
+        workspace, ran_with(OLD), ran_with(OLD, "web"), units=[reader(idempotent=False), reader("web")]
+    ).plan()
+    assert "db, web. `secrets.redeploy` does not run them, because db is not safe to repeat" in warning.message
+
+
+def test_an_unmerged_rotation_runs_no_unit(commits, checkout):
+    run = Run(checkout("new", main="old", redeploy=True), ran_with(OLD), source=Source(commits["old"]))
+    assert run.redeployed() == []
+    assert "the default branch" in run.plan()[0].message
+
+
+@pytest.mark.parametrize(("follows", "expected"), [(None, ["db"]), (PROMOTED, [])])
+def test_a_receipt_without_versions_is_redeployed_only_if_they_are_certain(commits, checkout, follows, expected):
+    recorded = desired(source_commit=commits["old"]), observed(receipt=receipt())
+    assert Run(checkout("new", redeploy=True), recorded, follows=follows).redeployed() == expected
+
+
+@pytest.mark.parametrize(("follows", "expected"), [(None, []), (PROMOTED, [ROTATED])])
+def test_a_pull_request_is_told_that_its_merge_deploys_no_promoted_environment(commits, checkout, follows, expected):
+    workspace = checkout("new", main="old", redeploy=True)
+    run = Run(workspace, ran_with(OLD), source=Source(commits["old"]), base_branch="main", follows=follows)
+    assert (run.redeployed(), codes(run.plan())) == (["db"], expected)
+
+
+@pytest.mark.parametrize("is_idempotent", [True, False])
+def test_the_setting_is_suggested_only_where_it_would_work(checkout, is_idempotent):
+    units = [reader(idempotent=is_idempotent), reader("web")]
+    (warning,) = Run(checkout("new"), ran_with(OLD), ran_with(OLD, "web"), units=units).plan()
+    assert ("`redeploy = true`" in warning.fix) is is_idempotent
+
+
+def failed_after(name, version=OLD, *, retryable=True):
+    document, record = ran_with(version, name)
+    return document, replace(record, condition=failed(retryable=retryable))
+
+
+def nyl_commands(warnings):
+    return [text for warning in warnings for text in warning.fix.split("`") if text.startswith("nyl ")]
+
+
+def test_the_reminder_of_a_script_returns_if_a_unit_fails_with_the_new_value(checkout):
+    units = [reader(idempotent=False), reader("web")]
+    (warning,) = Run(checkout("forgotten", main="forgotten"), ran_with(OLD), failed_after("web"), units=units).plan()
+    assert "--unit db" in warning.fix
+
+
+def test_an_earlier_rotation_is_not_blamed_for_a_failure(checkout):
+    units = [reader(idempotent=False), reader("web")]
+    assert (
+        Run(checkout("forgotten", main="forgotten"), ran_with(OLD), failed_after("web", NEW), units=units).plan() == []
+    )
+
+
+REAPPLY = "nyl reconcile -e dev --unit db --reapply --reason rotation"
+RECOVER = "nyl recover -e dev --unit web --retry --reason rotation"
+
+
+@table(
+    "web, retryable, expected",
+    {
+        "it uses the secret": (reader("web"), True, [REAPPLY, "nyl reconcile -e dev"]),
+        "it needs a recovery": (reader("web"), False, [RECOVER, REAPPLY, "nyl reconcile -e dev"]),
+        "it depends on a user": (unit("web", "db"), True, [REAPPLY, "nyl reconcile -e dev"]),
+        "it is unrelated": (unit("web"), False, [REAPPLY]),
+    },
+)
+def test_the_advice_also_retries_a_unit_that_the_rotation_may_have_broken(checkout, web, retryable, expected):
+    run = Run(checkout("new"), ran_with(OLD), failed_after("web", NEW, retryable=retryable), units=[reader(), web])
+    assert nyl_commands(run.plan()) == expected
+
+
+def test_the_advice_selects_a_failed_unit_that_blocks_the_rotation(checkout):
+    units = [reader(), reader("web", "db")]
+    run = Run(checkout("new"), failed_after("db", NEW), ran_with(OLD, "web"), units=units)
+    assert "--unit db --unit web --reapply" in nyl_commands(run.plan())[0]

@@ -34,6 +34,7 @@ def commits(tmp_path_factory):
         "release: A": secrets("R"),
         "adds-key: A": secrets("A", more="added=x\n"),
         "moves-file: A": settings("moved.env") | secrets("B", "infra/moved.env") | {"secrets.env": None},
+        "keeps-old-file: A": settings("moved.env") | secrets("B", "infra/moved.env"),
         "outside: A": settings("../../secrets.env"),
         "unencrypted: A": settings("../secrets.env", "file"),
         "directory: A": settings("moved.env") | {"infra/moved.env/file": ""},
@@ -123,14 +124,14 @@ def test_uncommitted_rotation_is_not_outdated(checkout):
 
 
 def test_release_branch_is_not_behind_the_default_branch(checkout):
-    assert SecretsFile(checkout("release"), "dev").check_upstream(TOKEN, stops=True) == []
+    assert SecretsFile(checkout("release"), "dev").upstream_warnings(TOKEN) == []
 
 
 def test_newer_value_of_an_unused_key_does_not_stop_a_run(commits, checkout):
     file = SecretsFile(checkout("A"), "dev")
     file.check_source(Source(commits["B"]), ["other"])
     file.check_deployed(deployed("B"), ["other"])
-    assert file.check_upstream(["other"], stops=True) == []
+    assert file.upstream_warnings(["other"]) == []
     assert file.replaced_keys(Source(commits["B"])) == {"token"}
 
 
@@ -138,13 +139,34 @@ def test_newer_value_of_an_unused_key_does_not_stop_a_run(commits, checkout):
     "head, main, branch, advice",
     {
         "an older branch": ("A", "B", "hotfix", "`git checkout "),
+        "a tag": ("A", "B", None, "`git checkout "),
         "a detached hotfix": ("hotfix", "B", None, "`git checkout "),
         "the branch has added a secret": ("adds-key", "B", "hotfix", "`sops edit`"),
         "the file has moved": ("hotfix", "moves-file", "hotfix", "`sops edit`"),
+        "the old file is still there": ("hotfix", "keeps-old-file", "hotfix", "`sops edit`"),
     },
 )
 def test_fix_takes_only_the_newer_secrets_from_another_branch(checkout, head, main, branch, advice):
     assert advice in fix_of(SecretsFile(checkout(head, main, branch), "dev").check_deployed, deployed("B"), TOKEN)
+
+
+@pytest.mark.parametrize(("branch", "advice"), [(None, "checkout"), ("release", "checkout"), ("main", "pull")])
+def test_warning_about_an_undeployed_secret_adds_no_unreleased_code(checkout, branch, advice):
+    (warning,) = SecretsFile(checkout("A", branch=branch, is_clone=True), "dev").upstream_warnings(TOKEN)
+    assert f"`git {advice} " in warning.fix
+
+
+@table(
+    "head, main, source, is_merged",
+    {
+        "on the default branch": ("B", "B", "A", True),
+        "in the source commit": ("release", "A", "release", True),
+        "only on another branch": ("release", "A", "A", False),
+        "already replaced": ("B", "C", "B", False),
+    },
+)
+def test_only_the_newest_reviewed_value_counts_as_merged(commits, checkout, head, main, source, is_merged):
+    assert bool(SecretsFile(checkout(head, main), "dev").merged_keys(Source(commits[source]), TOKEN)) is is_merged
 
 
 def test_fix_pulls_the_branch_of_the_checkout(checkout):

@@ -75,10 +75,21 @@ def test_outdated_clone_neither_rolls_back_nor_tears_down_with_a_replaced_secret
     first = deploy(app(world, teardown=LOG))
     clone = world.clone("laptop")
     rotate(app(world, 2, teardown=LOG))
-    assert world.reconcile("--source", first, cwd=clone, exits=1).codes == {OUTDATED}
     world.reconcile()
+    assert world.reconcile("--source", first, cwd=clone, exits=1).codes == {OUTDATED}
     assert world.report("teardown", "-e", "dev", "--unit", "app", cwd=clone, exits=1).codes == {OUTDATED}
     assert world.ran() == ["app", "new-token"]
+
+
+def test_tag_is_deployed_although_the_default_branch_has_the_next_secret(world):
+    deploy(world)
+    tag = app(world, 2).commit()
+    rotate(app(world, 3))
+    world.git("switch", "-q", "--detach", tag)
+    result = world.reconcile("--source", "HEAD")
+    assert (result.codes, world.ran()) == ({OUTDATED}, ["app", "old-token"])
+    world.git(*fix(result, OUTDATED))
+    assert (world.git("rev-parse", "HEAD"), named(world.plan("--source", "HEAD"))) == (tag, ["app"])
 
 
 def hotfix(world, release):

@@ -1,0 +1,118 @@
+"""Build NYL-SECRET-ROTATED, with the commands that deploy the rotation. `rotations.py` finds the facts."""
+
+from collections.abc import Collection, Iterator, Mapping
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import CommandLine, Sentence, command, listed
+from nyl.core.text import enumerated
+from nyl.engine.prepare.derived.edges import reachable
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.units import CheckedUnit, needs_approval_to_rerun, recovery_policy
+from nyl.engine.rules.rotations import OldSecret, Response
+from nyl.state.model.documents import Condition
+from nyl.units.driver import RecoveryPolicy
+
+_REASON = "rotation"
+_OBSTACLES = {
+    Response.HELD: "is held",
+    Response.UNSAFE: "is not safe to repeat",
+    Response.UNKNOWN: "last ran before nyl recorded the versions of its secrets",
+}
+
+
+class PendingRotation(Struct, frozen=True):
+    """The old secrets that one warning lists, in the order of their units."""
+
+    prepared: PreparedEnvironment
+    file: str
+    secrets: tuple[OldSecret, ...]
+    is_proposed: bool
+    """Whether the file is that of a commit under review."""
+    is_local: bool
+    redeploys: bool
+    """Whether `secrets.redeploy` is set."""
+    obstacles: tuple[OldSecret, ...]
+    unmerged: frozenset[str]
+
+    def reapply_warning(self, failures: Mapping[str, Condition], *, can_redeploy: bool) -> Diagnostic:
+        """Return the warning for units that keep an old value. The rotation may have caused the `failures`."""
+        environment = self.prepared.name
+        reapplied = self._with_failed_producers(failures)
+        blocked = [name for name, condition in failures.items() if not condition.retryable]
+        steps = [command("recover", environment, unit=name, retry=True, reason=_REASON) for name in blocked]
+        fix = Sentence(self._run, listed([*steps, self._reapply(reapplied)]))
+        if failures:
+            fix = Sentence(fix, ", then ", command("reconcile", environment, local=self.is_local))
+            fix = Sentence(fix, f", because {enumerated(failures)} may have failed with the new value")
+        if held := [each.unit for each in self.obstacles if each.response is Response.HELD]:
+            resume = f"resume {enumerated(dict.fromkeys(held))} first, so that all units get the new value together"
+            fix = Sentence(resume, "; otherwise, ", fix)
+        repeated = dict.fromkeys((*reapplied, *blocked))
+        if one_offs := [name for name in repeated if is_one_off(self.prepared.units[name])]:
+            fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
+        # Versions have no order, and someone may have deployed a rotation before merging it.
+        fix = Sentence(fix, "; if the deployed value is the newer one, merge it instead")
+        if can_redeploy and not self.redeploys:
+            fix = Sentence(fix, "; to deploy rotations automatically, set `redeploy = true` under [secrets]")
+        message = self._message
+        if self.redeploys and (reasons := list(self._reasons())):
+            message += f". `secrets.redeploy` does not run them, because {' and '.join(reasons)}."
+        return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, environment)
+
+    def promoted_warning(self) -> Diagnostic:
+        """Return the warning for units that the next reconcile runs, in an environment that no merge deploys."""
+        environment = self.prepared.name
+        fix = Sentence(
+            self._run, command("reconcile", environment), ", because a merge deploys no promoted environment"
+        )
+        return Diagnostic(Code.SECRET_ROTATED, self._message, fix, Severity.WARNING, environment)
+
+    @property
+    def _run(self) -> str:
+        return "after the merge, run " if self.is_proposed else "run "
+
+    @property
+    def _message(self) -> str:
+        keys = enumerated(sorted({each.key for each in self.secrets}))
+        units = enumerated(dict.fromkeys(each.unit for each in self.secrets))
+        return f"{self.file} has a different value for {keys} than these units last ran with: {units}"
+
+    def _reasons(self) -> Iterator[str]:
+        yield from dict.fromkeys(f"{each.unit} {_OBSTACLES[each.response]}" for each in self.obstacles)
+        if self.unmerged:
+            keys = enumerated(sorted(self.unmerged))
+            yield f"the value of {keys} is not the newest one of the source commit or the default branch"
+
+    def _with_failed_producers(self, failed: Collection[str]) -> list[str]:
+        """Return the units with an old value, and the failed ones that would block them."""
+        units = self.prepared.units
+        named = {each.unit for each in self.secrets}
+        needed = set[str]().union(*(reachable(name, lambda each: units[each].needs) for name in named))
+        selected = named | needed.intersection(failed)
+        return [name for name in self.prepared.order if name in selected]
+
+    def _reapply(self, names: list[str]) -> CommandLine:
+        approved = [name for name in names if _is_approved_by_name(self.prepared.units[name])]
+        return command(
+            "reconcile",
+            self.prepared.name,
+            unit=names,
+            reapply=True,
+            reason=_REASON,
+            approve=approved,
+            local=self.is_local,
+        )
+
+
+def is_one_off(unit: CheckedUnit) -> bool:
+    """Return whether a unit is a script that may not be safe to repeat."""
+    return unit.is_script and recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE
+
+
+def _is_approved_by_name(unit: CheckedUnit) -> bool:
+    """A unit with an approval policy and a plan waits instead, because the reader has not seen that plan."""
+    needs_review = unit.rendered.approval is not None and unit.reports_digest
+    return needs_approval_to_rerun(unit) and not needs_review
