@@ -162,7 +162,7 @@ def test_work_that_the_base_branch_already_has_is_shown_apart(
         world.environment(name)
     world.unit("old", teardown=["true"]).unit("waits").unit("a").unit("b", dependsOn=["a"]).initialise(*names)
     world.reconcile("-e", names[0], "-e", names[1])
-    world.remove("units/old.yaml").unit("waits", script="true").unit("b", dependsOn=["a"], script="true").commit()
+    world.remove("units/old.yaml").unit("waits", script="true").commit()
     head = world.unit("a", script="true").commit(branch="change")
     server.pulls = [Pull(head_sha=head)]
     job = runner(pull_request(head, head=head), world.clone("job", "--branch=change", "--depth=2"), api=server.address)

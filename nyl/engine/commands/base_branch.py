@@ -1,7 +1,8 @@
 """Find the work and the warnings in a pull request's plan that its base branch already has."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
+from enum import Enum, auto
 from functools import cache
 from typing import Any
 
@@ -16,27 +17,34 @@ from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.run.own_inputs import own_inputs
-from nyl.project.units import RenderedUnit
+from nyl.project.units import RenderedUnit, UnitAddress
 
 _Prepare = Callable[[str, str], PreparedEnvironment]
+
+
+class _Origin(Enum):
+    """The cause of a unit's work."""
+
+    PULL_REQUEST = auto()
+    BASE = auto()
+    UNKNOWN = auto()
 
 
 def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
     """Set `on_base` for each unit with work whose declaration, files and producers are the same at commit `base`.
 
-    Also set it for each warning whose cause is the same there. A unit or a warning that cannot be compared counts as
-    the pull request's own, so errors are not reported.
+    Also set it for each warning whose cause is the same there. Errors are not reported: a unit that cannot be compared
+    gets `is_uncompared`, and such a warning counts as the pull request's own.
     """
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources) as sources:
         prepare = cache(lambda name, commit: _prepare(workspace, sources, name, commit))
         report = _with_base_warnings(workspace, report, base, prepare)
-        is_same = _comparison(invocation, report, base, prepare)
-        sections = (_with_spec_changes(workspace, _marked(section, is_same), base) for section in report.environments)
+        comparison = _Comparison(invocation, report, base, prepare)
+        sections = (_with_spec_changes(workspace, comparison.marked(section), base) for section in report.environments)
         return replace(report, environments=tuple(sections))
 
 
@@ -108,63 +116,107 @@ def _missing_unit_warnings(workspace: Workspace, commit: str) -> list[Diagnostic
     return list(missing_unit_warnings(workspace, project, tree, units))
 
 
-def _marked(section: EnvironmentReport, is_same: Callable[[str, str], bool]) -> EnvironmentReport:
-    try:
-        units = tuple(
-            replace(row, on_base=is_same(section.environment, row.unit)) if _has_work(row) else row
-            for row in section.units
-        )
-    except NylError:
-        return section
-    return replace(section, units=units)
-
-
 def _has_work(unit: UnitReport) -> bool:
     return unit.verdict is not Action.NONE or unit.moved_from is not None
 
 
-def _comparison(invocation: Invocation, report: Report, base: str, prepare: _Prepare) -> Callable[[str, str], bool]:
-    """Return a function of an environment and a unit, which raises NylError if either commit cannot be prepared."""
-    workspace = invocation.workspace
-    planned = {section.environment: section for section in report.environments}
-    working = {(each.environment, row.unit) for each in report.environments for row in each.units if _has_work(row)}
-    proposal = workspace.updated_merge or workspace.head
-    has_base = cache(lambda: SourceRemote(workspace).has_commit(base))
+class _Comparison:
+    """Compares a plan's units with the base branch. The result decides which destructions the merge approves."""
 
-    @cache
-    def is_same(environment: str, name: str) -> bool:
-        commit = planned[environment].source
-        if (
-            commit is None
-            or not has_base()
-            or (before := workspace.project_at(base).environments.get(environment)) is None
-        ):
-            return False
-        declared = workspace.worktree.environments[environment]
-        if (before.source, before.state) != (declared.source, declared.state):
-            return False
-        if commit != proposal:
-            return True  # the environment does not follow the base branch, so both deploy the same commit
-        old = prepare(environment, base)
-        new = prepare(environment, commit)
-        if _inputs(old, name) != _inputs(new, name):
-            return False
-        unit = new.units.get(name)
-        if unit is None:
-            return True
-        if new.contents[name].inputs.fingerprint or hasattr(unit.driver, "complete"):
-            values = _fingerprint_values(planned[environment], unit)
-            try:
-                if _fingerprint(invocation, old, name, values) != _fingerprint(invocation, new, name, values):
-                    return False
-            except NylError:
-                return False  # the environment's other units can still be compared
-        local = ((environment, producer) for producer in unit.needs)
-        foreign = ((producer.environment or environment, producer.unit) for producer in unit.foreign)
-        # A producer without work changes nothing. The plan lists producers first, so their results are cached.
-        return all(is_same(*producer) for producer in (*local, *foreign) if producer in working)
+    def __init__(self, invocation: Invocation, report: Report, base: str, prepare: _Prepare) -> None:
+        self._invocation = invocation
+        self._workspace = invocation.workspace
+        self._base = base
+        self._prepare = prepare
+        self._sources = {section.environment: section.source for section in report.environments}
+        self._working = {
+            UnitAddress(row.unit, section.environment): row
+            for section in report.environments
+            for row in section.units
+            if _has_work(row)
+        }
+        # The plan lists producers first, so a consumer finds their results here.
+        self._origin = cache(self._find_origin)
+        self._versions = cache(self._find_versions)
 
-    return is_same
+    def marked(self, section: EnvironmentReport) -> EnvironmentReport:
+        """Set `on_base` and `is_uncompared` for an environment's units."""
+        units = []
+        for row in section.units:
+            if _has_work(row):
+                origin = self._origin(UnitAddress(row.unit, section.environment))
+                row = replace(row, on_base=origin is _Origin.BASE, is_uncompared=origin is _Origin.UNKNOWN)
+            units.append(row)
+        return replace(section, units=tuple(units))
+
+    def _find_origin(self, address: UnitAddress) -> _Origin:
+        versions = self._versions(str(address.environment))
+        if isinstance(versions, _Origin):
+            return versions
+        old, new = versions
+        row = self._working[address]
+        if _inputs(old, row.unit) != _inputs(new, row.unit):
+            return _Origin.PULL_REQUEST
+        # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
+        if row.unit not in new.units or row.verdict is Action.TEARDOWN:
+            return _Origin.BASE
+        origins = {self._origin(producer) for producer in self._changing_producers(new, row)}
+        if _Origin.PULL_REQUEST in origins:
+            return _Origin.PULL_REQUEST
+        own = self._fingerprint_origin(old, new, row)
+        if own is _Origin.BASE and _Origin.UNKNOWN in origins:
+            return _Origin.UNKNOWN
+        return own
+
+    def _find_versions(self, environment: str) -> tuple[PreparedEnvironment, PreparedEnvironment] | _Origin:
+        """Return an environment as the base and the pull request deploy it, or else the origin of all its work."""
+        workspace = self._workspace
+        commit = self._sources[environment]
+        try:
+            if commit is None or not SourceRemote(workspace).has_commit(self._base):
+                return _Origin.UNKNOWN
+            before = workspace.project_at(self._base).environments.get(environment)
+            declared = workspace.worktree.environments[environment]
+            if before is None or before.state != declared.state:
+                return _Origin.PULL_REQUEST
+            if before.source == declared.source:
+                if commit != (workspace.updated_merge or workspace.head):
+                    return _Origin.BASE  # the environment does not follow the base branch, so both deploy this commit
+                base_commit = self._base
+            elif before.source.promotion_path:
+                return _Origin.UNKNOWN  # only the state has the promoted commit
+            else:
+                revision = before.source.commit or before.source.revision or self._base
+                base_commit = SourceRemote(workspace).revision(revision)
+            return self._prepare(environment, base_commit), self._prepare(environment, commit)
+        except NylError as error:
+            adds_project = error.diagnostic.code is Code.PROJECT_MISSING
+            return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
+
+    def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
+        """Yield the producers whose work contributes to a unit's plan."""
+        unit = prepared.units[row.unit]
+        unrelated = row.preview.independent_of if row.preview else frozenset()
+        for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
+            address = UnitAddress(producer.unit, producer.environment or prepared.name)
+            if address in self._working and address not in unrelated:
+                yield address
+
+    def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
+        """Compare a unit's fingerprint or rendered manifests, which can depend on any file."""
+        unit = new.units[row.unit]
+        if not (new.contents[row.unit].inputs.fingerprint or hasattr(unit.driver, "complete")):
+            return _Origin.BASE
+        trees = {self._workspace.objects.resolve(each.source.commit, "^{tree}") for each in (old, new)}
+        if len(trees) == 1:
+            return _Origin.BASE
+        if row.input_values is None and (unit.references or unit.promotions):
+            return _Origin.UNKNOWN
+        try:
+            before, after = (_fingerprint(self._invocation, each, row) for each in (old, new))
+        except NylError:
+            return _Origin.UNKNOWN
+        return _Origin.BASE if before == after else _Origin.PULL_REQUEST
 
 
 def _prepare(workspace: Workspace, sources: SourceProjects, name: str, commit: str) -> PreparedEnvironment:
@@ -187,24 +239,9 @@ def _inputs(prepared: PreparedEnvironment, name: str) -> object:
     return unit.rendered.kind, unit.rendered.spec, key
 
 
-def _fingerprint_values(section: EnvironmentReport, unit: CheckedUnit) -> Mapping[str, Any] | None:
-    """Return the reference values with which to evaluate a fingerprint, or None to compare the trees instead."""
-    # An evaluation is slow, and with a state, the receipts have already ruled out the unchanged units.
-    if not section.is_new or unit.promotions:
-        return None
-    if not unit.references:
-        return {}
-    preview = next(row.preview for row in section.units if row.unit == unit.name)
-    return preview.fingerprint_values if preview else None
-
-
-def _fingerprint(
-    invocation: Invocation, prepared: PreparedEnvironment, name: str, values: Mapping[str, Any] | None
-) -> object:
-    """Return a value that identifies a unit's fingerprint or rendered manifests, which can depend on any file."""
-    if values is None:
-        return invocation.workspace.objects.resolve(prepared.source.commit, "^{tree}")
+def _fingerprint(invocation: Invocation, prepared: PreparedEnvironment, row: UnitReport) -> object:
+    """Return a value that identifies a unit's fingerprint or rendered manifests. Raises NylError."""
     with invocation.open_slots() as slots:
         own = own_inputs(invocation, prepared, slots, Promotions())
-        spec, inputs = own.evaluate(prepared.units[name], values)
+        spec, inputs = own.evaluate(prepared.units[row.unit], row.input_values or {})
     return spec, inputs.fingerprint

@@ -234,12 +234,17 @@ class Previews(Struct):
         followed = {address: self._forecast(name, address).recorded for address in self._followed(unit)}
         receipts = {address: producer.receipt for address, producer in followed.items() if producer}
         inputs = with_followed_runs(inputs, key, receipt, receipts)
-        decision = self._decide(name, key, reruns=self._reruns(unit, spec, inputs, receipt))
+        has_run = self._dependency_has_run(unit, spec, inputs, receipt)
+        decision = self._decide(name, key, reruns=has_run or self._will_rerun(unit, spec))
         runs = decision.status is DecisionStatus.READY
         self.forecasts[self._address(name)] = Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed))
         kept = values if own.has_fingerprint(unit) else None
         preview = replace(preview, assumed=tuple(assumed), unchanged=not runs, fingerprint_values=kept)
+        # A new unit has no resources to destroy, so its work stays with that of its producers.
+        if receipt and self._decide(name, key, reruns=has_run).status is DecisionStatus.READY:
+            preview = replace(preview, independent_of=self._unrelated_producers(unit, spec, values))
         self._update(name, preview=preview, inputs_digest=own.digest(unit, kept))
+        self._update(name, input_values=own.fingerprint_values(unit, values))
         if plans and (runs or assumed):
             return plannable_execution(self.survey, unit, Resolution(decision, key, spec, inputs))
         if plans:
@@ -264,15 +269,37 @@ class Previews(Struct):
                 provisional[reference.pointer] = digest(found[0])
         return values, Preview(tuple(assumed), tuple(unknown), provisional_values=provisional)
 
-    def _reruns(self, unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt | None) -> bool:
-        """Return whether a unit repeats its test, or a dependency with `rerun: true` runs after the unit's receipt."""
+    def _rerun_forecasts(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> dict[UnitAddress, Forecast]:
+        """Return the forecasts of the producers whose every execution runs the unit again."""
+        followed = (*rerun_dependencies(spec), *self._followed(unit))
+        return {address: self._forecast(unit.name, address) for address in followed}
+
+    def _dependency_has_run(
+        self, unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt | None
+    ) -> bool:
+        """Return whether a dependency with `rerun: true` has already run after the unit's receipt."""
+        forecasts = self._rerun_forecasts(unit, spec)
+        receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
+        return bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
+
+    def _will_rerun(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> bool:
+        """Return whether a unit repeats its test, or a dependency with `rerun: true` is going to run."""
         if (wait := self.rows[unit.name].wait) and wait.repeats_test:
             return True
-        followed = (*rerun_dependencies(spec), *self._followed(unit))
-        forecasts = {address: self._forecast(unit.name, address) for address in followed}
-        receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
-        has_run = bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
-        return has_run or any(forecast.runs for forecast in forecasts.values())
+        return any(forecast.runs for forecast in self._rerun_forecasts(unit, spec).values())
+
+    def _unrelated_producers(
+        self, unit: CheckedUnit, spec: Mapping[str, Any], values: Mapping[str, Any]
+    ) -> frozenset[UnitAddress]:
+        """Return the producers whose work changes nothing in the unit's previewed execution key."""
+        related = rerun_dependencies(spec)
+        for reference in unit.references:
+            recorded = Forecast(self._forecast(unit.name, reference.producer).recorded, runs=False)
+            if recorded.value(reference) != (values[reference.pointer], False):
+                related.append(reference.producer)
+        producers = self.survey.resolutions[unit.name].producers.keys()
+        unrelated = producers - {address.seen_from(self.survey.prepared.name) for address in related}
+        return frozenset(self._address(address.unit, address.environment) for address in unrelated)
 
     def _decide(self, name: str, key: str, *, reruns: bool) -> Decision:
         ledger = self.survey.ledger

@@ -219,7 +219,7 @@ class _Planner(Struct):
             if only is None or unit in only
         )
         own = own_inputs(self.invocation, prepared, None, survey.promotions)
-        units = tuple(_with_inputs(own, row) if row.verdict in _RUNS else row for row in units)
+        units = tuple(_with_inputs(own, survey, row) if row.verdict in _RUNS else row for row in units)
         leaving = survey.leaving if only is None else ()
         if only is None:
             deleted = planned_deletions(survey.deletions, {entry.unit: entry for entry in leaving})
@@ -349,14 +349,15 @@ def _state_or_empty(
     return snapshot, ()
 
 
-def _with_inputs(own: OwnInputs, row: UnitReport) -> UnitReport:
+def _with_inputs(own: OwnInputs, survey: Survey, row: UnitReport) -> UnitReport:
     """Add the digests with which `reconcile --plan` recognizes a planned unit.
 
     A fingerprint also depends on producers, so only the execution key identifies the inputs of a unit that has one.
     """
     unit = own.prepared.units[row.unit]
     files = own.digest(unit, None) if unit.references and not own.has_fingerprint(unit) else None
-    return replace(row, inputs_digest=digest(own.promotions.spec(unit)), own_inputs_digest=files)
+    values = own.fingerprint_values(unit, survey.resolutions[row.unit].references)
+    return replace(row, inputs_digest=digest(own.promotions.spec(unit)), own_inputs_digest=files, input_values=values)
 
 
 def _permission(survey: Survey, row: UnitReport) -> Permission | None:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from nyl.engine.model.activity import Activity, PreviewReport
     from nyl.engine.model.policies import PolicyChanges, PolicyResult
     from nyl.git.history import CommitSummary
+    from nyl.project.units import UnitAddress
 
 
 PRUNE = "preview-prune"
@@ -147,6 +148,8 @@ class Preview(Struct, frozen=True):
     """The reference values, by pointer, with which the fingerprint in `inputs_digest` was evaluated."""
     provisional_values: Mapping[str, str | None] = {}
     """The pointer of each assumed input with its value's digest, and of each unknown input with None."""
+    independent_of: "frozenset[UnitAddress]" = frozenset()
+    """The producers without whose work the unit would run too, with the same provisional plan."""
 
 
 class ValueChange(Struct, frozen=True):
@@ -390,6 +393,10 @@ class UnitReport(Struct, frozen=True):
     """reconcile, teardown: the deletions and replacements that the tool completed, even if the unit then failed."""
     change_sections: tuple[PlanSection, ...] = ()
     """Divides `changes` into a summary and diffs, if the driver does."""
+    input_values: Mapping[str, Any] | None = None
+    """plan: the values of the unit's references and promotions by pointer, if it has a fingerprint. Never printed."""
+    is_uncompared: bool = False
+    """plan: whether the unit could not be compared with the pull request's base branch. Used only for text."""
 
     @property
     def cause(self) -> Cause | None:

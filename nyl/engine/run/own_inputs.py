@@ -65,6 +65,12 @@ class OwnInputs(Struct, frozen=True):
         # A driver that completes its spec, such as by rendering a chart, returns a fingerprint too.
         return has_command or hasattr(unit.driver, "complete")
 
+    def fingerprint_values(self, unit: CheckedUnit, references: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        """Return the values with which to evaluate a unit at another commit, or None if it has no fingerprint."""
+        if not self.has_fingerprint(unit):
+            return None
+        return {**references, **self.promotions.values(unit)}
+
     def digest(self, unit: CheckedUnit, values: Mapping[str, Any] | None) -> str | None:
         """Hash a unit's own inputs, or return None if it cannot be evaluated with `values`.
 

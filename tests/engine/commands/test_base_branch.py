@@ -1,0 +1,87 @@
+"""Which units' work a pull request causes, and which its base branch already has."""
+
+from pathlib import Path
+
+import pytest
+
+from nyl.core.clock import SystemClock
+from nyl.engine.commands.base_branch import with_base_work
+from nyl.engine.commands.plan import plan
+from nyl.engine.model.requests import PlanRequest, Selection
+from nyl.engine.model.results import Action
+from nyl.engine.prepare.workspace import Workspace
+from tests.support.worlds.copies import copied
+from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.world import World
+
+HOST = {"host": from_unit("network", "host")}
+
+
+def _deployed(world: World) -> World:
+    world.environment().write("VERSION", "1").unit("network", writes={"host": "a"})
+    world.unit("db", values=HOST, fingerprint=["cat", "VERSION"], writes={"url": "b"})
+    world.unit("app", values={"url": from_unit("db", "url")}).unit("old", teardown=["true"])
+    world.initialise().reconcile()
+    return world
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> World:
+    return copied(tmp_path, _deployed)
+
+
+def origins(world: World, base: str) -> dict[str, str]:
+    """Commit the working tree as a pull request, and return the origin of each unit's work."""
+    world.write("README.md", "New").commit()
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
+    report = plan(workspace, PlanRequest(Selection(("dev",)), preview=True))
+    [section] = with_base_work(workspace, report, base).environments
+    return {
+        row.unit: "base" if row.on_base else "unknown" if row.is_uncompared else "own"
+        for row in section.units
+        if row.verdict is not Action.NONE
+    }
+
+
+@pytest.mark.parametrize(("version", "origin"), [("2", "base"), ("3", "own")])
+def test_a_fingerprint_is_compared_for_a_unit_and_its_consumers(world: World, version: str, origin: str) -> None:
+    base = world.write("VERSION", "2").commit()
+    assert origins(world.write("VERSION", version), base) == {"db": origin, "app": origin}
+
+
+def test_a_fingerprint_that_fails_on_the_base_is_unknown_with_its_consumers(world: World) -> None:
+    base = world.remove("VERSION").remove("units/old.yaml").commit()
+    assert origins(world.write("VERSION", "2"), base) == {"db": "unknown", "app": "unknown", "old": "base"}
+
+
+def test_the_units_of_an_invalid_base_are_unknown(world: World) -> None:
+    base = world.remove("units/old.yaml").unit("typo", dependsOn=["unknown"]).commit()
+    assert origins(world.remove("units/typo.yaml"), base) == {"old": "unknown"}
+
+
+def test_the_pull_request_that_adds_the_project_causes_its_work(world: World) -> None:
+    config = (world.root / "nyl.toml").read_text()
+    base = world.remove("units/old.yaml").remove("nyl.toml").commit()
+    assert origins(world.write("nyl.toml", config), base) == {"old": "own"}
+
+
+@pytest.mark.parametrize(("version", "origin"), [("1", "own"), ("2", "base")])
+def test_a_producer_does_not_cause_the_work_that_its_consumer_already_has(
+    world: World, version: str, origin: str
+) -> None:
+    base = world.write("VERSION", version).commit()
+    found = origins(world.unit("network", writes={"host": "a"}, script="true"), base)
+    assert (found["network"], found["db"]) == ("own", origin)
+
+
+def test_a_producer_that_reruns_a_pending_consumer_changes_it(world: World) -> None:
+    base = world.unit("old", dependsOn=[{"unit": "network", "rerun": True}]).commit()
+    assert origins(world.unit("network", writes={"host": "a"}, script="true"), base)["old"] == "own"
+
+
+def test_a_new_pin_causes_only_the_differences_from_the_old_one(world: World) -> None:
+    old_pin = world.write("VERSION", "2").remove("units/old.yaml").commit()
+    new_pin = world.unit("new").commit()
+    base = world.environment(source={"revision": "main", "commit": old_pin}).commit()
+    found = origins(world.environment(source={"revision": "main", "commit": new_pin}), base)
+    assert found == {"db": "base", "app": "base", "old": "base", "new": "own"}
