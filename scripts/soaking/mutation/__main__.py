@@ -25,9 +25,11 @@ def main() -> int:
     """Returns 1 if the tests catch too few of the selected mutants."""
     parser = _parser()
     options = parser.parse_args()
-    mutants = _matching(options.only or ["*"])
-    if not mutants:
-        parser.error("--only matches no mutant. A name starts with MODULE:FUNCTION:LINE, as in 'rules/teardown:*'")
+    patterns = options.only or ["*"]
+    mutants = _matching(patterns)
+    for pattern in patterns:
+        if not any(fnmatchcase(mutant.name, pattern) for mutant in mutants):
+            parser.error(f"{pattern!r} matches no mutant. A name is MODULE:FUNCTION:LINE, as in 'rules/teardown:*'")
     if options.sample:
         chosen = set(random.Random(options.seed).sample(mutants, min(options.sample, len(mutants))))
         mutants = [mutant for mutant in mutants if mutant in chosen]
@@ -62,6 +64,9 @@ def _run_trials(mutants: list[Mutant], paths: list[str], seconds: float) -> None
 def _run_quick_suite(plugin: str, *arguments: str) -> None:
     command = [ROOT / "scripts/test", "-p", f"scripts.soaking.mutation.{plugin}", *arguments]
     code = subprocess.run(command, check=False).returncode
+    # pytest has explained a wrong path or option.
+    if code == 4:
+        sys.exit(2)
     # pytest exits 5 if every test already has a record.
     if code not in (0, 5):
         sys.exit("error: the quick suite fails without a mutant. Fix the tests above, then run this command again")
@@ -80,6 +85,9 @@ def _report(mutants: list[Mutant]) -> int:
     print(f"\n{'':<24}", *(f"{heading:>10}" for heading in ("mutants", *_OUTCOMES)))
     for module, count in counts.items():
         print(f"{module:<24}", *(f"{number:>10}" for number in (count.total(), *(count[each] for each in _OUTCOMES))))
+    recorded = {module for record in results.records.values() for module in record.reached}
+    if missing := sorted({mutant.module for mutant in mutants} - recorded):
+        print(f"\nNo current test result covers these modules, so they count as unreached: {', '.join(missing)}")
     return counts["total"]["caught"]
 
 
