@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     help="Show how this unit's inputs changed; repeatable. With several environments: ENV/UNIT.",
 )
 @click.option(
-    "--preview", is_flag=True, help="Also plan units that wait for a producer, and environments without state."
+    "--preview", is_flag=True, help="Include provisional plans in JSON too, and plan environments without state."
 )
 @click.option("--reapply", is_flag=True, help="Plan the units of --unit even if they are current.")
 @click.option("--fail-on-leaving", is_flag=True, help="Exit 1 if a unit was removed, disabled or deselected.")

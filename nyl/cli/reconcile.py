@@ -55,6 +55,9 @@ if TYPE_CHECKING:
     help="Delete, replace or tear down only what FILE, a plan that a person has seen, shows (repeatable).",
 )
 @click.option(
+    "--no-destroy", is_flag=True, help="Apply a Terraform plan that deletes or replaces resources only with its digest."
+)
+@click.option(
     "--reapply", is_flag=True, help="Run the units selected with --unit even if they are up to date. Requires --reason."
 )
 @reason_option
@@ -78,6 +81,7 @@ def command(
     unit_log_dir: Path | None,
     view: "View",
     shown: tuple[Path, ...] = (),
+    no_destroy: bool = False,
 ) -> "Exit":
     """Run new and changed units in dependency order, and record the results.
 
@@ -110,6 +114,7 @@ def command(
         reason=reason,
         plan=plan,
         shown=shown,
+        no_destroy=no_destroy,
         local=works_locally(),
         repeats=is_repeated(surroundings()),
     )

@@ -5,12 +5,13 @@ The results are plain text with names and commands in backticks, and still need 
 
 from collections.abc import Iterable
 
-from nyl.core.sentences import CommandLine
+from nyl.core.codes import Code
+from nyl.core.sentences import CommandLine, Sentence
 from nyl.core.text import enumerated
-from nyl.engine.model.results import Incident
+from nyl.engine.model.results import EnvironmentReport, Incident
 
-DELETION_RISK = "A rollback can delete resources that the newer commit added"
-"""Only a unit's teardown waits for permission. An older module destroys the resources that it does not declare."""
+DELETION_RISK = "Terraform's deletions wait for approval, but older scripts and manifests can still delete resources"
+"""--no-destroy covers only the plans of Terraform and OpenTofu."""
 
 
 def missing_deployment(incident: Incident) -> str:
@@ -20,9 +21,16 @@ def missing_deployment(incident: Incident) -> str:
     return "not found in the recent history"
 
 
+def rotation_advice(section: EnvironmentReport) -> list[str]:
+    """Return the advice to deploy each pending rotation first, because a rollback would not restore the old secret."""
+    rotations = (each for each in section.diagnostics if each.code is Code.SECRET_ROTATED)
+    opening = "A rotated secret is not fully deployed, which can also make a rollback fail. Deploy it first: "
+    return [Sentence(opening, rotation.fix, ".") for rotation in rotations]
+
+
 def review_advice(incident: Incident) -> str:
     """Return the sentences that precede the rollback's commands. They end with its plan, if it has one."""
-    review = f", so first review it with {incident.review}." if incident.review else "."
+    review = f", so first review the rollback with {incident.review}." if incident.review else "."
     return " ".join([*precautions(incident), f"{DELETION_RISK}{review}"])
 
 
@@ -42,8 +50,12 @@ def safe_revert(incident: Incident) -> str:
 
 
 def precautions(incident: Incident) -> list[str]:
-    """Return a sentence for each fact that nyl cannot know, and that the rollback's `nyl recover` steps assume."""
+    """Return what to know before a rollback: its extent, and each fact that its `nyl recover` steps assume."""
     sentences = []
+    if incident.is_unfinished:
+        sentences.append("The rollback has not finished.")
+    if incident.undone > 1:
+        sentences.append(f"The rollback undoes the last {incident.undone} deployments.")
     if incident.needs_import:
         sentences.append("Make sure that the interrupted run's runner has stopped.")
     if incident.retried:

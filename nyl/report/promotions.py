@@ -47,7 +47,8 @@ def promotion_text(report: Report) -> str:
         fields = {"state" if name == "version" else name: value for name, value in fields.items()}
     head += "".join(f"  {f'{name}:':10} {one_line(value)}\n" for name, value in fields.items())
     changes = "".join(f"{_diff_line(line, facts)}\n" for line in promotion_diff(section))
-    hint = f"Run {command('reconcile', section.environment)} to deploy it.\n" if outcome == "promoted" else ""
+    deploy = command("reconcile", section.environment, no_destroy=record["rollback"])
+    hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" else ""
     return "\n".join(filter(None, (head, changes, evidence_table(record, facts).text, hint)))
 
 

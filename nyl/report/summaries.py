@@ -11,6 +11,7 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import approval_argument
+from nyl.project.units import TERRAFORM_KINDS
 from nyl.report.facts import counts_text, state_word
 from nyl.report.reasons import failed_checks_clause, has_policy_result, is_denied, runs_after_producers
 from nyl.report.terminal import colored, one_line, wrapped
@@ -43,8 +44,7 @@ def plan_summary(report: Report, command: str | None, options: Sequence[str] = (
 def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -> str:
     sections = report.environments
     words = [_planned(unit) for section in sections for unit in section.units]
-    destroyed = counts_text(word for section in sections for unit in section.units for word in _destructions(unit))
-    alert = f"Resources: {destroyed}." if destroyed else ""
+    alert = _alert(sections)
     errors = {each.code for each in report.all_diagnostics if each.severity is Severity.ERROR}
     if errors == {Code.POLICY_DENIED}:
         advice = "Fix what the policies report, then plan again."
@@ -75,6 +75,24 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
     # A digest does not fit next to other text, and the command must stay valid when it is copied.
     continued = " \\\n    ".join(map(one_line, [line, *approvals]))
     return _summary(headline, None, "To approve and apply it, run:", alert) + f"  {continued}\n"
+
+
+def _alert(sections: Sequence[EnvironmentReport]) -> str:
+    """Count the resources that a plan destroys, and name the units for which that is unknown."""
+    destroyed = counts_text(word for section in sections for unit in section.units for word in _destructions(unit))
+    unplanned = enumerated(_unplanned(sections))
+    sentences = (destroyed and f"Resources: {destroyed}.", unplanned and f"Not planned: {unplanned}.")
+    return " ".join(filter(None, sentences))
+
+
+def _unplanned(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
+    """Yield the Terraform and OpenTofu units that may change resources, but have no plan."""
+    for section in sections:
+        prefix = _unit_prefix(section, sections)
+        for unit in section.units:
+            lacks_plan = unit.plan_error is not None or (unit.may_run and unit.preview is None)
+            if lacks_plan and unit.kind in TERRAFORM_KINDS:
+                yield prefix + unit.unit
 
 
 def _without_work(sections: Sequence[EnvironmentReport], words: Sequence[str]) -> str:
@@ -210,13 +228,20 @@ def _inspect(name: str, sections: Sequence[EnvironmentReport], *, local: bool) -
 
 
 def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterator[str]:
-    """Yield --allow-teardown if a teardown needs it. Options that override a safety check are never suggested."""
-    causes = {unit.cause for section in sections for unit in section.units}
-    if command == "reconcile" and Cause.TEARDOWN_NOT_ALLOWED in causes:
+    """Yield the options that decide what a reconcile may destroy. None of them overrides a safety check."""
+    if command != "reconcile":
+        return
+    if any(unit.cause is Cause.TEARDOWN_NOT_ALLOWED for section in sections for unit in section.units):
         yield "--allow-teardown"
+    if any(_unplanned(sections)) or any(section.is_rollback for section in sections):
+        yield "--no-destroy"
 
 
 def _approvals(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
     for section in sections:
-        prefix = f"{section.environment}/" if len(sections) > 1 else ""
+        prefix = _unit_prefix(section, sections)
         yield from (f"--approve {prefix}{value}" for value in map(approval_argument, section.units) if value)
+
+
+def _unit_prefix(section: EnvironmentReport, sections: Sequence[EnvironmentReport]) -> str:
+    return f"{section.environment}/" if len(sections) > 1 else ""

@@ -21,7 +21,7 @@ from nyl.report.facts import (
     state_word,
     time_text,
 )
-from nyl.report.incidents import follow_up, missing_deployment, review_advice, rollback_script
+from nyl.report.incidents import follow_up, missing_deployment, review_advice, rollback_script, rotation_advice
 from nyl.report.notes import Medium, row_notes
 from nyl.report.plain_progress import elapsed
 from nyl.report.promotions import promotion_lines
@@ -141,7 +141,7 @@ def _rollback(section: EnvironmentReport) -> str:
     if incident is None or incident.last_complete is None or not incident.rollback:
         return ""
     commit = incident.last_complete.source_commit[:SHORT_ID_LENGTH]
-    lines = wrapped(review_advice(incident))
+    lines = [line for advice in (*rotation_advice(section), review_advice(incident)) for line in wrapped(advice)]
     lines += wrapped(f"To roll {section.environment} back to {commit}, run:")
     # The commands are not wrapped, so that they stay valid when they are copied.
     lines += [f"{_INDENT}{line}" for line in inert_lines(rollback_script(incident.rollback))]

@@ -1,7 +1,9 @@
 """How reports show a failed deployment and its rollback."""
 
 from nyl.core.clock import Instant
-from nyl.core.sentences import command
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind, UnitReport, UnitState
 from nyl.engine.rules.conditions import condition_warning
@@ -16,7 +18,9 @@ from nyl.report.text import overview_text, report_text
 GOOD = Deployment("1" * 40, Instant(0))
 PROMOTE = command("promote", path="release", revision="1" * 12, reason="rollback")
 RETRY = command("recover", "prod", unit="db", retry=True, reason="rollback")
-PROMOTED = Incident("2" * 40, GOOD, rollback=(PROMOTE, RETRY, command("reconcile", "prod")), retried=("db",))
+PROMOTED = Incident(
+    "2" * 40, GOOD, rollback=(PROMOTE, RETRY, command("reconcile", "prod", no_destroy=True)), retried=("db",)
+)
 WORKFLOWS = MarkdownContext(
     full_report="https://github.test/run",
     workflows={name: f"https://github.test/{name}.yml" for name in ("nyl-promote", "nyl-operate", "nyl-reconcile")},
@@ -35,16 +39,31 @@ def test_a_terminal_shows_both_commits_and_commands_that_stop_at_an_error() -> N
     assert "Attempted:     22222222\nLast complete: 11111111\n" in "".join(terminal_chunks(status(PROMOTED)))
     for layout in (terminal_chunks, terminal_overview):
         text = "".join(layout(status(PROMOTED)))
-        assert f"  {PROMOTE.line} &&\n  {RETRY.line} &&\n  nyl reconcile -e prod\n" in text
+        assert f"  {PROMOTE.line} &&\n  {RETRY.line} &&\n  nyl reconcile -e prod --no-destroy\n" in text
 
 
 def test_the_risk_and_the_plan_precede_the_commands_and_a_revert_follows_them() -> None:
     plan, reconcile = (command(name, "prod", source=GOOD.source_commit) for name in ("plan", "reconcile"))
     report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), review=plan))
     for text in ("".join(terminal_chunks(report)), markdown_text(report, MarkdownContext()), html_text(report)):
-        assert max(text.index("can delete resources"), text.index(plan.line)) < text.index(reconcile.line)
+        assert max(text.index("delete resources"), text.index(plan.line)) < text.index(reconcile.line)
         assert text.index(reconcile.line) < text.index("or a revert")
     assert "a revert" not in "".join(terminal_chunks(status(PROMOTED)))
+
+
+def test_a_pending_rotation_is_the_first_advice() -> None:
+    reapply = command("reconcile", "prod", unit="db", reapply=True, reason="rotation")
+    rotation = Diagnostic(Code.SECRET_ROTATED, "db has an old value", Sentence("run ", reapply), Severity.WARNING)
+    (section,) = status(PROMOTED).environments
+    report = Report(ReportKind.STATUS, (replace(section, diagnostics=(rotation,)),))
+    for text in ("".join(terminal_chunks(report)), markdown_text(report, MarkdownContext()), html_text(report)):
+        assert text.index("A rotated secret") < text.index(PROMOTE.line)
+
+
+def test_the_extent_and_the_progress_of_a_rollback_are_stated() -> None:
+    text = markdown_text(status(replace(PROMOTED, undone=3, is_unfinished=True)), WORKFLOWS)
+    assert "The rollback has not finished. The rollback undoes the last 3 deployments." in text
+    assert "undoes" not in markdown_text(status(PROMOTED), WORKFLOWS)
 
 
 def test_piped_output_does_not_change() -> None:
@@ -53,7 +72,7 @@ def test_piped_output_does_not_change() -> None:
 
 
 def test_the_status_page_has_the_commands_on_one_line() -> None:
-    script = f"{PROMOTE.line} &amp;&amp; {RETRY.line} &amp;&amp; nyl reconcile -e prod"
+    script = f"{PROMOTE.line} &amp;&amp; {RETRY.line} &amp;&amp; nyl reconcile -e prod --no-destroy"
     assert f"<code>{script}</code>" in html_text(status(PROMOTED))
 
 

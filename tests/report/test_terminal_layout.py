@@ -2,9 +2,21 @@
 
 from typing import Any
 
+import pytest
+
 from nyl.core.clock import Instant
 from nyl.core.sentences import command
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport, UnitRunFacts, UnitState
+from nyl.engine.model.results import (
+    Action,
+    EnvironmentReport,
+    Preview,
+    Report,
+    ReportKind,
+    UnitReport,
+    UnitRunFacts,
+    UnitState,
+)
+from nyl.engine.model.stops import ProducerWait
 from nyl.report.summaries import plan_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.units.outcomes import ResourceAction, ResourceChange
@@ -19,6 +31,26 @@ def test_the_summary_counts_destroyed_and_replaced_resources() -> None:
     assert plan_summary(plan(UnitReport("db", "OpenTofu", Action.EXECUTE, resources=resources)), "reconcile") == (
         "Summary: 1 to run.\nResources: 1 to destroy, 1 to replace.\nRun `nyl reconcile -e prod` to apply it.\n"
     )
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "is_named"),
+    [
+        ("OpenTofu", {"may_run": True}, True),
+        ("Terraform", {"may_run": True, "preview": Preview(), "plan_error": "no value is known yet"}, True),
+        ("OpenTofu", {"may_run": True, "preview": Preview()}, False),
+        ("Command", {"may_run": True}, False),
+    ],
+)
+def test_the_summary_names_a_module_without_a_plan_and_protects_it(kind, fields, is_named) -> None:
+    report = plan(UnitReport("db", kind, Action.BLOCKED, wait=ProducerWait(("build",)), **fields))
+    ending = "Not planned: db.\nRun `nyl reconcile -e prod --no-destroy` to apply it.\n"
+    assert plan_summary(report, "reconcile").endswith(ending) is is_named
+
+
+def test_the_plan_of_a_promoted_rollback_advises_no_destroy() -> None:
+    report = plan(UnitReport("db", "OpenTofu", Action.EXECUTE), is_rollback=True)
+    assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(report, "reconcile")
 
 
 def test_the_plan_of_a_promoted_commit_names_the_command_that_previews_head() -> None:

@@ -27,7 +27,7 @@ _HELP_SECTIONS = {
     "Promotion options": "--promote --revision --state-revision --expect-sequence --evidence --ignore-attestation "
     "--allow-rejected",
     "Teardown options": "--allow-teardown-of --allow-dependents --allow-incomplete --leaving --confirm-removed",
-    "Approval options": "--approve-all --approved-by --approval-source --plan --shown",
+    "Approval options": "--approve-all --approved-by --approval-source --plan --shown --no-destroy",
     "Run options": "--concurrency --fail-fast --reapply --reason --author --wait-lease --local",
     "Download options": "--offline --refresh --no-cache",
     "Exit code options": "--fail-on-leaving --detailed-exitcode",

@@ -1,6 +1,6 @@
 """Preview the blocked units that may run after their producers, and explain changed inputs for `nyl plan`."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -135,10 +135,10 @@ class Previews(Struct):
         """Run `collect` outside a job."""
         self.invocation.interleave({recorded.environment: self.collect(recorded)})
 
-    def collect(self, recorded: RecordedUnits) -> Job[None]:
+    def collect(self, recorded: RecordedUnits, skipped: Container[str] = ()) -> Job[None]:
         """Preview the marked units, producers first. Raises NYL-RUN-CANCELLED."""
         units = self.survey.prepared.units
-        needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run}
+        needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run and name not in skipped}
         if not needs:
             return
         from nyl.engine.execution.executor import open_executor
@@ -155,9 +155,10 @@ class Previews(Struct):
         self.warnings += checked_plan_diagnostics(recorded.environment, executor.policy_results, is_provisional=True)
 
     def try_collect(self, recorded: RecordedUnits) -> Job[None]:
-        """Like `collect`, but an error is only a warning, because the user did not request these plans."""
+        """Preview the units that have plans. An error is only a warning, because the user did not request them."""
+        without_plans = {name for name, unit in self.survey.prepared.units.items() if not _has_plans(unit)}
         try:
-            yield from self.collect(recorded)
+            yield from self.collect(recorded, without_plans)
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
@@ -206,7 +207,7 @@ class Previews(Struct):
     def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
         name = unit.name
-        plans = Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
+        plans = _has_plans(unit)
         values, preview = self._values(unit)
         self._update(name, preview=preview)
         if preview.unknown:
@@ -307,7 +308,7 @@ class Previews(Struct):
         converges = self.survey.prepared.environment.drift_repair is DriftRepair.CONVERGE
         restores = converges and drift_of(observed, ledger.snapshot) is not None
         receipt = observed.receipt if observed and not (observed.condition or repair_of(observed)) else None
-        must_run = restores or reruns or ledger.has_attempt(name)
+        must_run = restores or reruns or ledger.has_attempt(name) or self.survey.rotated_secrets(name)
         current = receipt is not None and receipt.execution_key == key and not must_run
         return Decision(DecisionStatus.CURRENT if current else DecisionStatus.READY, restores=restores)
 
@@ -380,6 +381,10 @@ class Previews(Struct):
         self.warnings.append(
             Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, self.survey.prepared.name, name)
         )
+
+
+def _has_plans(unit: CheckedUnit) -> bool:
+    return Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
 
 
 def _outputs(outcome: PlanOutcome | SpooledPlan | None) -> Mapping[str, Any]:

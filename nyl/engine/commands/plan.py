@@ -262,6 +262,7 @@ class _Planner(Struct):
             is_new=name in self.uninitialized,
             promoted_instead_of_head=bool(prepared.source.promotion) and commit != self.invocation.workspace.head,
             bypasses_promotion=bool(prepared.source.override and prepared.environment.source.promotion_path),
+            is_rollback=prepared.source.is_promoted_rollback,
             assumes=self.assumed.command if self.assumed else None,
             redeploy=redeploy_command(prepared.environment, survey.snapshot),
         )
@@ -381,7 +382,8 @@ def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagn
 
 def _at_source(survey: Survey, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
     source = survey.prepared.source
-    return with_run_options(diagnostics, survey.prepared.name, RunOptions(source.override, bool(source.worktree)))
+    options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
+    return with_run_options(diagnostics, survey.prepared.name, options)
 
 
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:

@@ -333,7 +333,7 @@ class ReconcileRun(Run):
         tip = check_tip(self._invocation, own, self._resolver, self._lifecycle, executor.slots, self._executable)
         if tip is not None:
             self._warnings += tip.warnings
-        limit_work(own, self._resolver, self._lifecycle, tip, self._shown)
+        limit_work(own, self._resolver, self._lifecycle, tip, self._shown, no_destroy=self._request.no_destroy)
 
     def _bind_approvals(self) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""
@@ -453,6 +453,7 @@ class ReconcileRun(Run):
             leaving=request.deletions.only,
             plan=str(request.plan) if request.plan else None,
             shown=tuple(map(str, request.shown)),
+            no_destroy=request.no_destroy,
         )
 
     def _is_failed_rollback(self, name: str) -> bool:
@@ -465,8 +466,7 @@ class ReconcileRun(Run):
         recorded = self._resolver.ledger.snapshot.desired.get(name)
         if recorded is None:
             return False
-        promotion = self._prepared.source.promotion
-        if promotion is not None and promotion.rollback:
+        if self._prepared.source.is_promoted_rollback:
             return True
         return bool(self._resolver.is_older(name, recorded.source_commit))
 

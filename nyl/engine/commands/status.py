@@ -31,13 +31,13 @@ from nyl.engine.resolution.dead_runs import importable_runs, interrupted_commit
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
-from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, stored_failures
-from nyl.engine.rules.next_steps import redeploy_command
+from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
+from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
-from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT
+from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT, parse_transition
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.lease import dead_runs as ended_runs
 from nyl.state.model.lease import unrecorded_breaks
@@ -139,14 +139,22 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     runs = _runs(snapshot, now)
     report = _report(survey, runs, fails_on_attestations=fails)
     units = tuple(_with_assumption(unit) if unit.unit in assumed else unit for unit in report.units)
+    if revision is None:
+        with suppress(NylError):  # The comparison may fetch history, and a warning must not fail the command.
+            notices += tuple(survey.secret_warnings())
     report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
     # The commands of a rollback would not apply to a past state.
-    if revision is not None or not _has_failed(survey, report):
+    if revision is not None:
+        return report
+    has_failed = _has_failed(survey, report)
+    if not has_failed and not _may_be_rolling_back(survey, report, store.access):
         return report
     from nyl.engine.commands.incidents import with_incident
 
     interrupted = interrupted_commit(snapshot, now)
-    return with_incident(invocation, prepared, survey.ledger, report, interrupted, needs_import=bool(runs.left))
+    return with_incident(
+        invocation, prepared, survey.ledger, report, interrupted, needs_import=bool(runs.left), has_failed=has_failed
+    )
 
 
 def _has_failed(survey: Survey, report: EnvironmentReport) -> bool:
@@ -154,6 +162,20 @@ def _has_failed(survey: Survey, report: EnvironmentReport) -> bool:
     record = survey.snapshot.environment_record
     units = {*survey.prepared.units, *(record.ownership if record else ())}
     return bool(failed_executions(survey.ledger, units)) or is_failed_deployment(report.units, units, report.exit)
+
+
+def _may_be_rolling_back(survey: Survey, report: EnvironmentReport, access: StateAccess) -> bool:
+    """Return whether it is worth fetching the state's history to look for an unfinished rollback."""
+    record = survey.snapshot.environment_record
+    if record is None or report.exit is Exit.OK:
+        return False
+    if retried_units(survey.ledger, record.ownership):
+        return True
+    if any(promotion.rollback for promotion in survey.snapshot.promotions.values()) and record.undeployed_units:
+        return True
+    if record.source_commit == survey.prepared.source.commit:
+        return False
+    return "sourceOverride" in parse_transition(access.message(survey.snapshot.desired_commit)).summary
 
 
 def _head_is_unpublished(invocation: Invocation, name: str) -> bool:
@@ -231,6 +253,7 @@ def _report(survey: Survey, runs: _Runs, *, fails_on_attestations: bool) -> Envi
         *survey.attestations.diagnostics(units, fails=fails_on_attestations),
         *survey.errors(None),
     )
+    options = RunOptions(no_destroy=prepared.source.is_promoted_rollback)
     return EnvironmentReport(
         name,
         units,
@@ -238,7 +261,7 @@ def _report(survey: Survey, runs: _Runs, *, fails_on_attestations: bool) -> Envi
         desired=survey.snapshot.desired_commit,
         observed=survey.snapshot.observed_commit,
         leaving=survey.leaving,
-        diagnostics=with_rename_fixes(survey.ledger, survey.leaving, diagnostics),
+        diagnostics=with_rename_fixes(survey.ledger, survey.leaving, with_run_options(diagnostics, name, options)),
         exit_hints=(Exit.WAITING,) if runs.left else (),
         graph=prepared.graph,
         attestations=attestations,

@@ -183,7 +183,7 @@ class DeploymentProblem(StrEnum):
 
 
 class Deployment(Struct, frozen=True):
-    """A run that left every unit of an environment deployed at one source commit."""
+    """A run without a failure, which a rollback can return to."""
 
     source_commit: str
     at: Instant
@@ -206,6 +206,10 @@ class Incident(Struct, frozen=True):
     """The failed units that are not safe to repeat, and that the rollback allows to run again."""
     forward_only: tuple[str, ...] = ()
     """The forward-only units. The rollback skips them, but a revert would run their older version."""
+    undone: int = 1
+    """The number of commits that were deployed after `last_complete`, including the failed one."""
+    is_unfinished: bool = False
+    """Whether the rollback has run, but left units waiting."""
 
 
 class PromotionSummary(Struct, frozen=True):
@@ -459,6 +463,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: `source` is a promoted commit other than HEAD. Used only for text."""
     bypasses_promotion: bool = False
     """plan: --source replaces the promoted commit. Used only for text."""
+    is_rollback: bool = False
+    """plan: a rollback of a promotion selected `source`. Used only for text."""
     assumes: CommandLine | None = None
     """plan: the promotion that --promote assumes, unless it is already recorded. Used only for text."""
     redeploy: CommandLine | None = None

@@ -38,6 +38,8 @@ class Cause(StrEnum):
     """The reviewed plan does not cover it."""
     UNSEEN = "unseen"
     """No `--shown` file contains its destructive change."""
+    NO_DESTROY = "no-destroy"
+    """Its plan deletes or replaces a resource, and the run has `--no-destroy`."""
     POLICY_WAIVER = "policy-waiver"
     """A policy with `enforcement: approval` failed."""
     NEWER_COMMIT = "newer-commit"

@@ -61,6 +61,11 @@ class Source(Struct, frozen=True):
         return (self.snapshot.base if self.snapshot else None) or self.commit
 
     @property
+    def is_promoted_rollback(self) -> bool:
+        """Whether a rollback of a promotion selected the commit."""
+        return self.promotion is not None and self.promotion.rollback
+
+    @property
     def worktree(self) -> dict[str, object] | None:
         """The snapshot's fields in reports."""
         snapshot = self.snapshot

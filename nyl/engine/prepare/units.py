@@ -34,7 +34,15 @@ from nyl.engine.model.references import (
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import UNITS, Environment, PromotionPath
 from nyl.project.templating.units import Rendering, check_moved_from
-from nyl.project.units import PUBLICATION_KIND, SCRIPT_KIND, ApprovalBinding, DeletionPolicy, RenderedUnit, UnitAddress
+from nyl.project.units import (
+    PUBLICATION_KIND,
+    SCRIPT_KIND,
+    TERRAFORM_KINDS,
+    ApprovalBinding,
+    DeletionPolicy,
+    RenderedUnit,
+    UnitAddress,
+)
 from nyl.units.admission import check_admission, secret_keys
 from nyl.units.completion import Completes, Completion, Expands, Expansion
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit
@@ -210,7 +218,7 @@ def environment_dependencies(units: Iterable[CheckedUnit]) -> frozenset[str]:
 
 def is_terraform(unit: "RenderedUnit | UnitIdentity") -> bool:
     """Return whether a unit is of the kind Terraform or OpenTofu."""
-    return unit.api_version == UNITS and unit.kind in ("Terraform", "OpenTofu")
+    return unit.api_version == UNITS and unit.kind in TERRAFORM_KINDS
 
 
 def is_terragrunt(unit: RenderedUnit) -> bool:

@@ -42,7 +42,8 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
         if revision:
             return status
         if record and not is_applied(record, target, environment):
-            status = replace(status, command=Sentence(command("reconcile", path.to_environment)))
+            deploy = command("reconcile", path.to_environment, no_destroy=record.rollback)
+            status = replace(status, command=Sentence(deploy))
             stored = target.environment_record
             if stored and record.sequence <= (stored.applied_promotion_sequence or 0):
                 hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."

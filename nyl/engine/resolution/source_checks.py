@@ -577,7 +577,7 @@ class _Comparison(Struct, dict=True):
             Sentence(
                 step,
                 " (in CI, run the newest commit's job); to roll back on purpose, run ",
-                command("reconcile", name, source=self.commit),
+                command("reconcile", name, source=self.commit, no_destroy=True),
             ),
             environment=name,
             location=self.environment.location,

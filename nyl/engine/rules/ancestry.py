@@ -220,7 +220,7 @@ def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later:
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
     """Build the error for a run whose work the tip undoes."""
-    on_purpose = f"; to deploy the older commit on purpose, add `--source {source}`"
+    on_purpose = f"; to deploy the older commit on purpose, add `--source {source} --no-destroy`"
     return NylError(
         Code.SOURCE_SUPERSEDED,
         f"Source commit {source} is superseded in {environment}: the newer commit {tip} {enumerated(undone)}.",

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, preview_command
+from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, map_commands, preview_command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, AttestationReport, AttestationStatus, Result, UnitReport, UnitState
 from nyl.engine.model.stops import END_EXCLUSION, Cause, Stop
@@ -228,11 +228,15 @@ def _fix_and_run(step: str, commands: str, environment: str, source: Environment
         # A workflow deploys by promoting the failed commit again, which would undo a newer promotion.
         before = Phrase(promotion, in_workflow=",")
         after = Phrase("", in_workflow=f"{condition}promote that commit instead")
-        return Sentence(step, before, " then run ", commands, after)
+        return Sentence(step, before, " then run ", map_commands(commands, _as_rollback), after)
     if source and source.commit:
         pin = f"{environment} is pinned, so first set `spec.source.commit` to the corrected commit or an earlier one"
-        return Sentence(step, f"; {pin}; then run ", commands)
+        return Sentence(step, f"; {pin}; then run ", map_commands(commands, _as_rollback))
     return Sentence(step, ", then run ", commands)
+
+
+def _as_rollback(line: CommandLine) -> CommandLine:
+    return line.with_options(no_destroy=line.name == "reconcile")
 
 
 def _detail(unit: UnitReport, stop: Stop) -> str:

@@ -10,6 +10,9 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.state.model.documents import Condition, EnvironmentRecord, Work
 from nyl.state.model.snapshot import StateSnapshot
 
+Results = Mapping[str, Mapping[str, Any]]
+"""The entries of a run's summary, by unit."""
+
 _FAILURES = (Result.FAILED, Result.UNCERTAIN)
 _DEPLOYED = (Result.CURRENT, Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.DRIFTED, Result.HELD)
 """A drifted unit was deployed before it drifted. A hold counts too, so that a long one does not hide every version."""
@@ -58,8 +61,8 @@ def is_failed_deployment(units: Iterable[UnitReport], declared: Collection[str],
     for unit in units:
         if unit.unit not in declared:
             continue
-        has_failed_test = any(report.status is AttestationStatus.FAIL for report in unit.attestations)
-        if is_failure(unit) or (has_failed_test and exit is Exit.FAILED):
+        fails_test = any(report.status is AttestationStatus.FAIL for report in unit.attestations)
+        if is_failure(unit) or (fails_test and exit is Exit.FAILED):
             return True
     return False
 
@@ -76,6 +79,11 @@ def failed_executions(ledger: Ledger, units: Iterable[str]) -> dict[str, Conditi
     return conditions
 
 
+def retried_units(ledger: Ledger, units: Iterable[str]) -> set[str]:
+    """Return the units that have not succeeded since an attempt, even if `nyl recover` has cleared its condition."""
+    return {name for name in units if ledger.has_attempt(name) and not ledger.is_held(name)}
+
+
 def is_failure(unit: UnitReport) -> bool:
     """Return whether a unit's result or state is `failed` or `uncertain`."""
     return unit.verdict in _FAILURES
@@ -86,11 +94,32 @@ def has_failed(entry: Mapping[str, Any]) -> bool:
     return entry.get("result") in _FAILURES
 
 
+def has_started(entry: Mapping[str, Any]) -> bool:
+    """Return whether a unit's entry in a run's summary is the result of an execution."""
+    return entry.get("result") in (*_FAILURES, Result.EXECUTED, Result.IMPORTED, Result.RECOVERED)
+
+
 def was_held(entry: Mapping[str, Any]) -> bool:
     """Return whether a run skipped a unit because of a hold, according to its summary."""
     return entry.get("result") == Result.HELD
 
 
 def is_deployed(entry: Mapping[str, Any]) -> bool:
-    """Return whether a unit's entry in a run's summary leaves no work. A summary lists only failed attestations."""
-    return entry.get("result") in _DEPLOYED and not entry.get("attestations")
+    """Return whether a unit's entry in a run's summary leaves no work."""
+    return entry.get("result") in _DEPLOYED and not has_failed_test(entry)
+
+
+def has_failed_test(entry: Mapping[str, Any]) -> bool:
+    """Return whether a unit's entry in a run's summary lists an attestation. Only failed ones are listed."""
+    return bool(entry.get("attestations"))
+
+
+def has_failure(results: Results) -> bool:
+    """Return whether a unit or a test failed in a run."""
+    return any(has_failed(entry) or has_failed_test(entry) for entry in results.values())
+
+
+def waiting_units(results: Results) -> set[str]:
+    """Return the units that a run left for a later one. After a failure, only those that await approval count."""
+    waits = (Result.AWAITING_APPROVAL,) if has_failure(results) else (Result.AWAITING_APPROVAL, Result.BLOCKED)
+    return {unit for unit, entry in results.items() if entry.get("result") in waits}

@@ -22,6 +22,8 @@ from nyl.state.model.snapshot import StateSnapshot
 
 DIGEST = "<digest>"
 """The placeholder for the digest of a plan that has not been shown."""
+ROLLBACK_REASON = "rollback"
+"""One word, so that it is the same in a shell and in a workflow's form."""
 
 _UNREVIEWED = (Cause.OUTSIDE_PLAN, Cause.UNSEEN)
 
@@ -38,6 +40,7 @@ class RunOptions(Struct, frozen=True):
     shown: tuple[str, ...] = ()
     is_preview: bool = False
     """Whether the commit is a preview's. Only `nyl preview up` deploys a newer one."""
+    no_destroy: bool = False
 
 
 def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | None = None) -> str:
@@ -51,7 +54,12 @@ def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | 
     elif stop.cause in _UNREVIEWED:  # The command has no --plan or --shown, so it must not run other units.
         run = run.with_options(unit=unit)
     plan = command("plan", environment, unit=unit, reapply=grant.reapply)
-    return _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
+    approval = _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
+    if stop.cause is not Cause.NO_DESTROY:
+        return approval
+    # The unit blocks its consumers, so without the hold, only the deletion would end an outage.
+    hold = command("hold", environment, unit=unit, reason=ROLLBACK_REASON)
+    return Sentence("to keep the resources and deploy the rest, run ", hold, " and ", run, "; otherwise ", approval)
 
 
 def teardown_step(
@@ -187,6 +195,7 @@ def _repeating(environment: str, options: RunOptions, unit: str | None, line: Co
     if options.is_preview and line.name == "reconcile" and not (line.has("unit") or line.has("reapply")):
         return preview_command("up", environment).with_options(approve=line.values("approve"))
     line = line.with_options(source=options.source and shlex.quote(options.source), worktree=options.worktree)
+    line = line.with_options(no_destroy=options.no_destroy and line.name == "reconcile")
     # Such a command runs only the unit that the report has shown, and may be meant to lift --plan or --shown.
     if line.name == "plan" or line.has("unit") or line.has("leaving"):
         return line

@@ -16,6 +16,7 @@ from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.rules.lost_resources import lost_resources
 from nyl.units.outcomes import (
     NO_VALUE,
     UNKNOWN_VALUE,
@@ -85,6 +86,8 @@ class Permission(Struct, frozen=True):
     destruction_needs_showing: bool = False
     """Set by --shown."""
     is_teardown: bool = False
+    destruction_needs_digest: bool = False
+    """Set by --no-destroy."""
 
     @property
     def approval(self) -> Consent | None:
@@ -104,7 +107,8 @@ class Permission(Struct, frozen=True):
     @property
     def needs_plan(self) -> bool:
         """Whether a plan must be checked for more than the approved digest, which a driver compares itself."""
-        return self.ceiling != Ceiling() or self.destruction_needs_approval or self.destruction_needs_showing
+        guards = (self.destruction_needs_approval, self.destruction_needs_showing, self.destruction_needs_digest)
+        return self.ceiling != Ceiling() or any(guards)
 
     @property
     def covers_nothing(self) -> bool:
@@ -186,6 +190,9 @@ def _objections(planned: Planned, permission: Permission) -> Iterator[Stop]:
         yield _unreviewed(Cause.UNSEEN, unseen, planned, ceiling)
     if approved not in (None, planned.digest):
         yield plan_differs(planned.digest)
+    needs_digest = permission.destruction_needs_digest and approved is None
+    if needs_digest and (lost := lost_resources(planned.resources or ())):
+        yield Stop(Cause.NO_DESTROY, f"it would {enumerated(lost)}, and the run has --no-destroy", _APPROVAL_OF_PLAN)
     if permission.destruction_needs_approval and (why := destruction_reason(planned)):
         yield Stop(Cause.DESTRUCTIVE, why, _APPROVAL_OF_PLAN)
 

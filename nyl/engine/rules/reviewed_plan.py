@@ -113,6 +113,10 @@ class ReviewDecision(Struct, frozen=True):
         limit = replace(limit, consents=tuple(shown), destruction_needs_showing=True, is_teardown=is_teardown)
         return replace(self, limit=limit)
 
+    def with_no_destroy(self) -> "ReviewDecision":
+        """Permit a change that can lose data only if its digest is approved."""
+        return replace(self, limit=replace(self.limit or Permission(), destruction_needs_digest=True))
+
     def without_destruction(self, newer_commit: str) -> "ReviewDecision":
         """Leave deletions and replacements to the run of a newer commit."""
         limit = self.limit or Permission()

@@ -1,6 +1,7 @@
 """Derive the commands that return an environment to its last complete deployment.
 
-They grant no permission. A teardown or a change that needs approval still waits, and the reconcile prints its fix.
+They grant no permission. A teardown, a change that needs approval and a Terraform plan that destroys a resource all
+wait, and the reconcile prints their fixes.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,12 +12,10 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import CommandLine, command, map_commands
 from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, Incident
+from nyl.engine.rules.next_steps import ROLLBACK_REASON
 from nyl.engine.rules.versions import Version
 from nyl.project.resources import Environment
 from nyl.state.model.promotions import PromotionRecord
-
-_REASON = "rollback"
-"""One word, so that it is the same in a shell and in a workflow's form."""
 
 
 class RollbackTarget(Struct, frozen=True):
@@ -28,6 +27,8 @@ class RollbackTarget(Struct, frozen=True):
     later_promotions: tuple[PromotionRecord, ...] = ()
     is_worktree: bool = False
     """Whether it deployed uncommitted files, which --source cannot select."""
+    only: tuple[str, ...] = ()
+    """The units to restore, if a full reconcile would also deploy changes that no run has selected yet."""
 
 
 def with_rollback(
@@ -45,21 +46,23 @@ def with_rollback(
     commit = target.deployment.source_commit
     incident = replace(incident, last_complete=target.deployment)
     replaced = list(_replaced_promotions(target, promoted))
-    is_same_version = commit == incident.attempted and not replaced
+    is_same_version = commit == incident.attempted and not replaced and not incident.is_unfinished
     # If a rollback failed, the last complete deployment is the version that it has rejected.
     is_rejected = any(promoted[record.path].rollback for record in replaced)
     if is_same_version or is_rejected or target.is_worktree:
         return incident
 
     promotions = [_promotion(record, target.later_promotions) for record in replaced]
-    retries = [command("recover", name, unit=unit, retry=True, reason=_REASON) for unit in retried]
+    retries = [command("recover", name, unit=unit, retry=True, reason=ROLLBACK_REASON) for unit in retried]
     source = _source_option(target, environment)
     # The retries follow the promotions, so that a refused promotion cannot let the failed version run again.
-    steps = (*promotions, *retries, command("reconcile", name, source=source))
+    steps = (*promotions, *retries, command("reconcile", name, source=source, unit=target.only, no_destroy=True))
     if incident.needs_import:
         # Otherwise, the units that the killed run finished would be imported with other inputs, and become uncertain.
         steps = (command("recover", name), *steps)
-    return replace(incident, rollback=steps, review=_review(name, promotions, source), retried=tuple(retried))
+    plan = _review(name, promotions, source)
+    review = plan and plan.with_options(unit=target.only)
+    return replace(incident, rollback=steps, review=review, retried=tuple(retried))
 
 
 def with_rollback_commit(diagnostic: Diagnostic, incident: Incident) -> Diagnostic:
@@ -85,8 +88,10 @@ def _promotion(record: PromotionRecord, later: Iterable[PromotionRecord]) -> Com
     # --revision selects a commit's newest promotion, which may have other values.
     same_commit = (each for each in later if (each.path, each.source_commit) == (record.path, record.source_commit))
     if any(Version.of(each) != Version.of(record) for each in same_commit):
-        return command("promote", path=record.path, state_revision=record.state.desired_commit[:12], reason=_REASON)
-    return command("promote", path=record.path, revision=record.source_commit[:12], reason=_REASON)
+        return command(
+            "promote", path=record.path, state_revision=record.state.desired_commit[:12], reason=ROLLBACK_REASON
+        )
+    return command("promote", path=record.path, revision=record.source_commit[:12], reason=ROLLBACK_REASON)
 
 
 def _source_option(target: RollbackTarget, environment: Environment) -> str | None:

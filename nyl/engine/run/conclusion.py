@@ -287,11 +287,12 @@ class Conclusion(Struct, frozen=True, dict=True):
         return self._with_source_options(with_run_options(diagnostics, self.facts.environment, self.limits))
 
     def _with_source_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
-        """Repeat --source or --worktree in the fixes, so that following one does not deploy another commit."""
+        """Repeat --source, --worktree and --no-destroy in the fixes, so that following one continues this run."""
         source = self.prepared.source
         declared = self.prepared.declared_source
         is_preview = declared is not None and declared.is_preview
-        options = RunOptions(source=source.override, worktree=bool(source.worktree), is_preview=is_preview)
+        no_destroy = self.limits.no_destroy or source.is_promoted_rollback
+        options = RunOptions(source.override, bool(source.worktree), is_preview=is_preview, no_destroy=no_destroy)
         return with_run_options(diagnostics, self.facts.environment, options)
 
     @property

@@ -1,4 +1,4 @@
-"""Limit each execution and deletion by the reviewed plan, the plans that a person saw, and a newer tip."""
+"""Limit executions and deletions by the reviewed plan, the plans that a person saw, --no-destroy and a newer tip."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause
-from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.decision import is_uncertain
@@ -35,6 +35,7 @@ class Reviews(Struct, frozen=True):
     shown: Mapping[str, Sequence[Consent]] | None
     tip: NewerTip | None
     observed: Callable[[str], ObservedUnit | None]
+    no_destroy: bool = False
 
     def execution(self, unit: CheckedUnit, key: str, references: Mapping[str, Any]) -> ReviewDecision:
         """Review a unit that is about to run."""
@@ -46,6 +47,9 @@ class Reviews(Struct, frozen=True):
             return review
         if self.shown is not None:
             review = review.limited_to(self.shown.get(unit.name, ()))
+        # A script lists no resources, and most rollbacks of a publication remove an object.
+        if self.no_destroy and is_terraform(unit.rendered):
+            review = review.with_no_destroy()
         if self.tip:
             # An old job must not delete a resource that the newer commit may keep.
             refusal = self.tip.destruction_refusal(unit.name)
@@ -79,13 +83,19 @@ def limit_work(
     lifecycle: LifecycleWork,
     tip: NewerTip | None,
     shown: Mapping[str, Sequence[Consent]] | None = None,
+    *,
+    no_destroy: bool = False,
 ) -> None:
     """Limit a run, or the plan of one, to work that was reviewed and is still wanted."""
     plan = lifecycle.permissions.plan
-    has_limits = tip or plan or shown is not None
+    has_limits = tip or plan or shown is not None or no_destroy
     if not has_limits:
         return
-    # The resolver gets a new ledger after a conflict, so look it up on each call.
-    reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, lambda name: resolver.ledger.observed_of(name))
+
+    def observed(name: str) -> ObservedUnit | None:
+        # The resolver gets a new ledger after a conflict, so look it up on each call.
+        return resolver.ledger.observed_of(name)
+
+    reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, observed, no_destroy)
     resolver.review_with(reviews.execution)
     lifecycle.review_with(reviews.deletion)

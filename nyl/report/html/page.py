@@ -39,7 +39,14 @@ from nyl.engine.model.results import (
 from nyl.engine.model.stops import END_EXCLUSION, Cause
 from nyl.engine.rules.attestations import driver_retest_commands
 from nyl.report.facts import SHORT_ID_LENGTH, commit_title, pending_state, person, state_word
-from nyl.report.incidents import DELETION_RISK, follow_up, missing_deployment, precautions, rollback_script
+from nyl.report.incidents import (
+    DELETION_RISK,
+    follow_up,
+    missing_deployment,
+    precautions,
+    rollback_script,
+    rotation_advice,
+)
 from nyl.report.notes import Medium, row_notes
 from nyl.report.quiet import quieted
 from nyl.report.terminal import one_line
@@ -440,6 +447,7 @@ def _templates() -> Environment:
         note=_unit_note,
         person=person,
         follow_up=follow_up,
+        rotation_advice=rotation_advice,
         precautions=lambda incident: [*precautions(incident), f"{DELETION_RISK}."],
         rollback_script=rollback_script,
         tally=_tally,

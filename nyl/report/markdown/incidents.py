@@ -1,7 +1,15 @@
 """The block that shows a failed deployment next to the last complete one, and how to roll back."""
 
 from nyl.engine.model.results import EnvironmentReport, Incident
-from nyl.report.incidents import follow_up, missing_deployment, precautions, review_advice, rollback_script, safe_revert
+from nyl.report.incidents import (
+    follow_up,
+    missing_deployment,
+    precautions,
+    review_advice,
+    rollback_script,
+    rotation_advice,
+    safe_revert,
+)
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
 from nyl.report.markdown.escape import code, fence, prose
 from nyl.report.markdown.problems import linked_prose
@@ -15,6 +23,7 @@ def incident_block(section: EnvironmentReport, context: MarkdownContext) -> Bloc
         return None
     paragraphs = [f"**The deployment to {code(section.environment)} failed.**", _commits(incident)]
     if incident.rollback:
+        paragraphs += map(linked_prose, rotation_advice(section))
         paragraphs += _rollback(section, incident, context)
     return Block.title(Rank.ERRORS, joined(paragraphs), Part.ORIGIN)
 

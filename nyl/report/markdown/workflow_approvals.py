@@ -24,7 +24,7 @@ _PLANNED_AS = {
 _APPROVABLE = frozenset(
     {Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED, Cause.INPUTS_DIFFER, Cause.PLAN_DIFFERS}
     | {Cause.UNSAFE_RERUN, Cause.REPAIRED, Cause.OUTSIDE_PLAN, Cause.UNSEEN, Cause.POLICY_WAIVER}
-    | {Cause.TEARDOWN_NOT_ALLOWED, Cause.LEAVING_CONSUMER}
+    | {Cause.NO_DESTROY, Cause.TEARDOWN_NOT_ALLOWED, Cause.LEAVING_CONSUMER}
 )
 """A producer that waits for its leaving consumer is approved with it, so that one run tears both down."""
 _MAX_DIGESTS = 25

@@ -153,7 +153,8 @@ class _Hints:
 
     def generated_workflow(self, line: CommandLine) -> str | None:
         """Name the workflow that does a command's job, with its inputs."""
-        options = {option for option, _ in line.options}
+        # A workflow destroys only what a person has seen, so it needs no such option.
+        options = {option for option, _ in line.options} - {"no-destroy"}
         if line.name == "promote":
             return self._promote(line)
         if line.is_for_review and options <= {"unit", "preview"}:

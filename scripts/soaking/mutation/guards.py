@@ -47,7 +47,9 @@ GUARDS: dict[str, str] = {
     "git/remote/stalls": "",
     # Rollbacks
     "rules/rollbacks": "",
+    "rules/lost_resources": "",
     "commands/incidents": "",
+    "commands/deployment_history": "",
     # Rotated secrets
     "project/sops_files": "",
     "prepare/secrets_files": "",

@@ -7,7 +7,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands import incidents
+from nyl.engine.commands import deployment_history, incidents
 from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport, Result, UnitReport
 from nyl.engine.prepare.sources import Source
 from nyl.state.model import commit_message as trailer
@@ -61,12 +61,16 @@ class Runs(History):
 
 @pytest.fixture
 def incident(monkeypatch):
-    """Return the function that finds the incident after some runs. `tests` are the statuses of `web`'s tests."""
+    """Return the function that finds the incident after some runs.
 
-    def incident(runs, *units, tests=(), attempted=None, declared=None):
+    `tests` are the statuses of `web`'s tests, and `past` those of the units that a run did not select.
+    """
+
+    def incident(runs, *units, tests=(), attempted=None, declared=None, past=None, has_failed=True):
         tips = {"desired_commit": runs.desired[-1].id, "observed_commit": runs.observed[-1].id}
         runs.snapshot = replace(runs.snapshot, **tips)
         monkeypatch.setattr(incidents, "SettledStates", lambda *_: runs.states)
+        monkeypatch.setattr(incidents, "_past_results", lambda *_: past or {})
         project = SimpleNamespace(paths_to=lambda _: [SimpleNamespace(name="p")])
         invocation = SimpleNamespace(states=SimpleNamespace(store=id), workspace=SimpleNamespace(worktree=project))
         reports = tuple(AttestationReport("smoke", status) for status in tests)
@@ -74,7 +78,7 @@ def incident(monkeypatch):
         section = EnvironmentReport("dev", rows, source="source")
         checked = prepared(Source("source"), *(units or UNITS), declared=declared)
         ledger = Estate(state=runs.snapshot).ledger()
-        return incidents.with_incident(invocation, checked, ledger, section, attempted).incident
+        return incidents.with_incident(invocation, checked, ledger, section, attempted, has_failed=has_failed).incident
 
     return incident
 
@@ -96,6 +100,9 @@ OTHER_ENVIRONMENT = {trailer.ENVIRONMENT: "prod"}
         "a complete run": (after_v1().run("v2"), "v2"),
         "a failed unit": (after_v1().run("v2", db="failed"), "v1"),
         "a blocked unit": (after_v1().run("v2", db="blocked"), "v1"),
+        "an unrelated unit that waits": (after_v1().run("v2", cdn="awaiting-approval"), "v2"),
+        "an unrelated unit that failed": (after_v1().run("v2", cdn="failed"), "v1"),
+        "only the units that fail later": (after_v1().run("v2", only=["db", "web"]), "v2"),
         "only one unit": (after_v1().run("v2", only=["db"]), "v1"),
         "each unit in turn": (after_v1().run("v2", only=["db"]).run("v2", only=["web", "cdn"]), "v2"),
         "a retry": (after_v1().run("v2", db="failed").write("hold", {}).run("v2", only=["db"]), "v2"),
@@ -112,9 +119,90 @@ OTHER_ENVIRONMENT = {trailer.ENVIRONMENT: "prod"}
         ),
     },
 )
-def test_the_rollback_goes_to_the_last_run_that_deployed_every_unit(incident, runs, expected):
+def test_the_rollback_goes_to_the_last_run_that_deployed_the_failing_units(incident, runs, expected):
     found = incident(runs.fail())
     assert (last_complete(found), found.is_first) == (expected, expected is None)
+
+
+@table(
+    "past, expected, units",
+    {
+        "all are current": ({"db": Result.CURRENT, "cdn": Result.CURRENT}, "v2", []),
+        "a dependency has a change": ({"db": Result.BLOCKED, "cdn": Result.CURRENT}, "v1", []),
+        "an unrelated unit has failed": ({"db": Result.CURRENT, "cdn": Result.FAILED}, "v1", []),
+        "an unrelated unit has a change": ({"db": Result.CURRENT, "cdn": Result.BLOCKED}, "v2", ["web"]),
+    },
+)
+def test_an_unselected_unit_counts_with_the_status_that_it_had(incident, past, expected, units):
+    runs = after_v1().run("v2", only=["web"]).run("bad", only=["web"], web="failed").observe("web", condition=failed())
+    found = incident(runs, past=past)
+    assert (last_complete(found), found.rollback[-1].values("unit")) == (expected, units)
+
+
+def test_a_change_that_the_failed_run_has_deployed_does_not_limit_the_rollback(incident):
+    found = incident(after_v1().run("v2", only=["db", "web"]).fail(), past={"cdn": Result.BLOCKED})
+    assert not found.rollback[-1].has("unit")
+
+
+def test_the_undone_deployments_are_counted(incident):
+    assert incident(after_v1().fail()).undone == 1
+    assert incident(after_v1().fail("v2").fail("v3").fail("v3")).undone == 2
+
+
+WAITS = "awaiting-approval"
+
+
+def after_failure(**results):
+    """The runs up to a failure whose condition is gone."""
+    return Runs().run("v1", **results).run("bad", web="failed", **results)
+
+
+@table(
+    "runs, is_unfinished",
+    {
+        "a unit waits": (after_failure().run("v1", cdn=WAITS), True),
+        "it was cancelled": (after_failure().run("v1", web="blocked"), True),
+        "another run has left it waiting": (after_failure().run("v1", cdn=WAITS).run("v1", only=["web"]), True),
+        "after another release": (after_failure().run("v2", web=WAITS).run("v1", web=WAITS), True),
+        "finished": (after_failure().run("v1"), False),
+        "the unit was approved": (after_failure().run("v1", cdn=WAITS).run("v1", only=["cdn"]), False),
+        "the unit was held": (after_failure().run("v1", cdn="held"), False),
+        "the unit waited before the failure": (after_failure(cdn=WAITS).run("v1", cdn=WAITS), False),
+        "no failure": (after_v1().run("v2", cdn=WAITS).run("v1", cdn=WAITS), False),
+        "the failure was fixed": (after_failure().run("v2").run("v1", cdn=WAITS), False),
+        "a hotfix": (after_failure().run("hotfix", cdn=WAITS), False),
+    },
+)
+def test_a_rollback_is_printed_until_it_has_finished(incident, runs, is_unfinished):
+    found = incident(runs.observe("web"), has_failed=False)
+    assert (found and (found.attempted, last_complete(found), len(found.rollback))) == (
+        ("bad", "v1", 1) if is_unfinished else None
+    )
+
+
+def test_a_rollback_that_failed_is_not_printed_again(incident):
+    assert (
+        incident(after_failure().run("v1", db="failed", web="blocked").observe("db", condition=failed())).rollback == ()
+    )
+
+
+@table(
+    "runs, forward_only, attempted",
+    {
+        "not yet run": (after_failure(), False, "bad"),
+        "skipped by the rollback": (after_failure().run("v1"), True, None),
+        "only a forward-only unit has run": (
+            after_v1().run("bad", db="current", cdn="current", web="failed"),
+            True,
+            None,
+        ),
+        "another unit has run too": (after_failure(), True, "bad"),
+    },
+)
+def test_a_failure_that_may_be_retried_keeps_its_rollback(incident, runs, forward_only, attempted):
+    runs.snapshot = replace(runs.snapshot, desired={"web": desired("web", attempts=Attempts(started=True))})
+    found = incident(runs.observe("web"), unit("web", forwardOnly=forward_only), has_failed=False)
+    assert (found and found.attempted) == attempted
 
 
 CURRENT = {"receipt": receipt()}
@@ -181,7 +269,7 @@ def test_the_rollback_precedes_a_change_that_a_hold_has_hidden(incident, runs, e
     },
 )
 def test_a_failed_test_also_makes_dependencies_suspect(incident, status, held, expected):
-    runs = held_in_v2("db", desired(hold=WAITING)).run("bad", cdn="blocked").hold(held)
+    runs = held_in_v2("db", desired(hold=WAITING)).run("bad", web="blocked").hold(held)
     assert last_complete(incident(runs, tests=[status])) == expected
 
 
@@ -226,11 +314,14 @@ def test_the_attempted_commit_is_that_of_the_last_run(incident, runs, attempted)
 @table(
     "runs, expected",
     {
-        "a commit": (after_v1().fail(), ["nyl reconcile -e dev --source v1"]),
+        "a commit": (after_v1().fail(), ["nyl reconcile -e dev --source v1 --no-destroy"]),
         "uncommitted files": (Runs().run("v1", summary={"worktreeSource": {"files": 1}}).fail(), []),
         "values that were promoted again": (
             Runs().promote("v1").run("v1").promote("v1", "b").promote("bad").fail(),
-            ["nyl promote p --state-revision state-a --reason rollback", "nyl reconcile -e dev --source v1"],
+            [
+                "nyl promote p --state-revision state-a --reason rollback",
+                "nyl reconcile -e dev --source v1 --no-destroy",
+            ],
         ),
     },
 )
@@ -244,7 +335,7 @@ def test_a_preview_has_no_rollback(incident):
 
 
 def test_a_deployment_beyond_the_search_is_unknown(incident, monkeypatch):
-    monkeypatch.setattr(incidents, "_SEARCHED_COMMITS", 1)
+    monkeypatch.setattr(deployment_history, "_SEARCHED_COMMITS", 1)
     found = incident(after_v1().fail())
     assert (found.last_complete, found.is_first) == (None, False)
 
@@ -253,6 +344,6 @@ def test_an_unreadable_history_does_not_hide_the_failure(incident, monkeypatch):
     def fail(*_):
         raise NylError(Code.SOURCE_MISSING, "The history is unavailable.", "fetch it")
 
-    monkeypatch.setattr(incidents, "unit_results", fail)
+    monkeypatch.setattr(deployment_history, "unit_results", fail)
     found = incident(after_v1().fail())
     assert (found.attempted, found.last_complete, found.is_first) == ("bad", None, False)

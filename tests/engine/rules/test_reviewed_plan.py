@@ -30,6 +30,7 @@ from tests.engine.rules.tables import table, with_identity
 _ACTIONS = {action.value for action in ResourceAction}
 HARMLESS = _ACTIONS - {"delete", "replace"}
 UNSEEN = HARMLESS - {"invoke"}
+NO_DESTROY = ReviewDecision().with_no_destroy().limit
 
 
 def _changes(action):
@@ -107,6 +108,10 @@ def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, target
         "the reviewed digest, but another is approved": (approved(below("new"), "old"), set()),
         "previewed actions": (below(resources=_changes("update")), {"update"}),
         "when destructive": (WHEN_DESTRUCTIVE, HARMLESS),
+        "--no-destroy": (NO_DESTROY, HARMLESS),
+        "--no-destroy, approved without a digest": (approved(NO_DESTROY, None), HARMLESS),
+        "--no-destroy, approved": (approved(NO_DESTROY, "new"), _ACTIONS),
+        "--no-destroy, another plan is approved": (approved(NO_DESTROY, "old"), set()),
         "behind the tip": (BEHIND, HARMLESS),
         "behind the tip, approved": (approved(BEHIND, "new"), HARMLESS),
         "not shown, approved": (approved(shown(), "new"), UNSEEN),

@@ -19,8 +19,8 @@ DEPLOYMENT = Deployment("v1", Instant(0))
 V1 = promoted("v1")
 V2 = promoted("v2")
 PROMOTE_V1 = "nyl promote p --revision v1 --reason rollback"
-FROM_V1 = "nyl reconcile -e prod --source v1"
-RECONCILE = "nyl reconcile -e prod"
+FROM_V1 = "nyl reconcile -e prod --source v1 --no-destroy"
+RECONCILE = "nyl reconcile -e prod --no-destroy"
 
 
 def prod(path: str | None) -> Environment:
@@ -64,6 +64,11 @@ def test_a_commit_that_was_promoted_twice_with_the_same_values_is_selected_by_re
 
 def test_uncommitted_files_cannot_be_restored() -> None:
     assert incident("v2", is_worktree=True).rollback == ()
+
+
+def test_the_rollback_and_its_plan_leave_out_the_units_that_were_kept_back() -> None:
+    found = incident("v2", only=("web",))
+    assert found.rollback[-1].values("unit") == found.review.values("unit") == ["web"]
 
 
 def test_a_retry_follows_the_promotion() -> None:

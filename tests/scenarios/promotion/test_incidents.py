@@ -78,7 +78,7 @@ def test_the_failed_run_and_its_fix_name_the_promotion_to_restore(promoted: Worl
     deploy(promoted, "v2", fails=True, idempotent=True)
     failed = promoted.reconcile("-e", "prod", exits=3)
     promote = f"nyl promote {pipeline.PATH} --revision {good[:12]} --reason rollback"
-    assert failed.environment("prod")["incident"]["rollback"] == [promote, "nyl reconcile -e prod"]
+    assert failed.environment("prod")["incident"]["rollback"] == [promote, "nyl reconcile -e prod --no-destroy"]
     assert promote in failed.diagnostics[-1]["fix"]
 
 
@@ -156,7 +156,7 @@ def test_a_hold_does_not_hide_a_change_that_breaks_a_consumer(following: World) 
     following.reconcile("-e", "prod", exits=2)
     following.nyl("resume", "-e", "prod", "--unit", "app")
     following.reconcile("-e", "prod", exits=3)
-    assert incident(following)["rollback"] == [f"nyl reconcile -e prod --source {good}"]
+    assert incident(following)["rollback"] == [f"nyl reconcile -e prod --source {good} --no-destroy"]
 
 
 def test_a_version_is_complete_if_its_held_unit_was_current(following: World) -> None:
@@ -167,7 +167,7 @@ def test_a_version_is_complete_if_its_held_unit_was_current(following: World) ->
     following.nyl("resume", "-e", "prod", "--unit", "migrate")
     deploy(following, "v3", fails=True)
     piped = following.nyl("status", "-e", "prod", exits=3)
-    assert f"nyl reconcile -e prod --source {good}\n" in piped.stderr
+    assert f"nyl reconcile -e prod --source {good} --no-destroy\n" in piped.stderr
     assert good not in piped.stdout
 
 

@@ -73,6 +73,18 @@ def test_current_and_blocked_units_are_not_planned(world: World) -> None:
     assert not (world.tmp / "planned").exists()
 
 
+def test_a_unit_that_waits_is_planned_unless_the_plan_can_be_applied(world: World) -> None:
+    previewing(world).unit("build").unit("db", plan=PREVIEW, dependsOn=["build"]).commit()
+    assert "+ table for db" in world.nyl("plan", "-e", "dev", exits=2).stdout
+    saved = world.nyl("plan", "-e", "dev", "--report", f"json:{world.tmp}/plan.json", exits=2)
+    assert "+ table for db" not in saved.stdout + (world.tmp / "plan.json").read_text()
+
+
+def test_a_provisional_plan_that_fails_is_a_warning(world: World) -> None:
+    previewing(world, "exit 1").unit("build").unit("db", plan=PREVIEW, dependsOn=["build"]).commit()
+    assert "warning NYL-PLAN-FAILED (db)" in world.nyl("plan", "-e", "dev", exits=2).stderr
+
+
 @pytest.mark.parametrize(
     ("script", "reported"),
     [("echo +; exit 3", "exited with code 3"), ("sleep 60", "timed out after 1s")],

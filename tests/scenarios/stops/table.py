@@ -6,8 +6,10 @@ from typing import Any
 
 from nyl.engine.model.stops import Cause
 from tests.scenarios.stops.project import Project
+from tests.support.tools import tofu
 from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.policies import policy
+from tests.support.worlds.stacks import stack
 
 Step = Callable[[Project], object]
 PLAN = "plan -e {environment}"
@@ -103,6 +105,21 @@ def nothing_shown(project: Project) -> None:
 
 def unseen_replacements(project: Project) -> None:
     nothing_shown(project.disk("cache").deploy().disk(zone="b").disk("cache", "b"))
+
+
+def resource_removed(project: Project) -> None:
+    """--no-destroy applies only to Terraform's plans, so this disk is a resource that logs its deletion."""
+    tofu()
+    header = 'terraform {\n  backend "local" {}\n}\n'
+    log = f"echo terraform_data.disk >> '{project.disks}/destroyed'"
+    provisioner = f'provisioner "local-exec" {{\n    when = destroy\n    command = "{log}"\n  }}'
+    module = (
+        header
+        + f'variable "disks" {{}}\nresource "terraform_data" "disk" {{\n  count = var.disks\n  {provisioner}\n}}\n'
+    )
+    project.write("stacks/a/main.tf", module)
+    stack(project, "stack", variables={"disks": 1}).deploy()
+    stack(project, "stack", variables={"disks": 0}).commit()
 
 
 def checked_by(enforcement: str) -> Step:
@@ -278,6 +295,15 @@ ROWS = (
         agreeing=(),
         workflow="nyl-approve",
         form={"environment": "dev", "teardown": "true"},
+    ),
+    Row(
+        Cause.NO_DESTROY,
+        resource_removed,
+        command=f"{RECONCILE} --no-destroy",
+        agreeing=(),
+        unit="stack",
+        alternative=1,
+        destroys=("terraform_data.disk",),
     ),
     Row(Cause.POLICY_WAIVER, checked_by("approval"), agreeing=(PLAN,)),
     Row(Cause.NEWER_COMMIT, behind_the_tip, "", f"{RECONCILE} --approve db", (PLAN,), in_workflows=False),

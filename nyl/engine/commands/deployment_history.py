@@ -1,0 +1,275 @@
+"""Find the version that a rollback returns to, in an environment's recorded runs.
+
+Receipts cannot identify it, because a failed run writes some too. The summaries in the state's commit messages can, and
+every release has written them. They are read newest first, and only back to that version.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from itertools import islice, takewhile
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.engine.model.results import Deployment, Result
+from nyl.engine.promotion.states import SettledStates
+from nyl.engine.promotion.timeline import Revision
+from nyl.engine.rules.attempts import has_attempt
+from nyl.engine.rules.deployment import (
+    Results,
+    has_failed,
+    has_failed_test,
+    has_failure,
+    has_started,
+    is_deployed,
+    waiting_units,
+    was_held,
+)
+from nyl.engine.rules.rollbacks import RollbackTarget
+from nyl.state.model.commit_message import (
+    ENVIRONMENT,
+    OPERATION,
+    READ_DESIRED,
+    READ_OBSERVED,
+    RUN_ID,
+    SOURCE_COMMIT,
+    parse_transition,
+    unit_results,
+)
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
+from nyl.state.model.snapshot import environment_names
+from nyl.state.storage import codec
+
+_SEARCHED_COMMITS = 500
+"""Without a limit, an environment that was never complete would read its whole history for every status."""
+
+PastResults = Callable[[str, str], Mapping[str, Result]]
+"""Takes a desired and an observed commit, and returns whether each unit was current, had failed or had other work."""
+
+
+class RecordedRun(Struct, frozen=True):
+    """A run's commit on the desired ref, with its record."""
+
+    revision: Revision
+    record: EnvironmentRecord
+    observed_commit: str
+    """The receipts as the next run found them."""
+
+    @property
+    def source_commit(self) -> str:
+        """The commit that the run deployed."""
+        return self.record.source_commit
+
+
+class DeploymentHistory:
+    """An environment's recorded runs. Reading them deepens a shallow clone, and can raise NylError."""
+
+    def __init__(self, states: SettledStates, past_results: PastResults) -> None:
+        self._states = states
+        self._past_results = past_results
+        self._snapshot = states.snapshot
+        self._names = environment_names(states.snapshot.record)
+        self._messages: dict[str, str] = {}
+        self._unselected: dict[str, Results] = {}
+
+    def attempted_commit(self) -> str | None:
+        """Return the source commit of the last run."""
+        # A unit that fails before it starts changes only the observed ref, so the record lacks its commit.
+        for revision in self._own(self._states.observed):
+            if revision.trailers.get(READ_DESIRED) != self._snapshot.desired_commit:
+                break
+            if _is_run(revision):
+                return revision.trailers[SOURCE_COMMIT]
+        record = self._snapshot.environment_record
+        return record.source_commit if record else None
+
+    def was_read_whole(self) -> bool:
+        """Return whether the search could reach the state's first commit."""
+        if self._snapshot.environment_record is None:
+            return True
+        return next(islice(self._states.desired, _SEARCHED_COMMITS, None), None) is None
+
+    def last_complete(self, suspects: Set[str]) -> RecordedRun | None:
+        """Return the newest run without a failure that left the `suspects` deployed, or every unit if there are none.
+
+        Another unit that waited or was not selected is no reason to undo the deployments since.
+        """
+        return next((run for run in self._runs() if self._is_complete(run, suspects)), None)
+
+    def unfinished_rollback(self) -> RecordedRun | None:
+        """Return the run that the latest one returned to after a failure, if it left a unit of that version waiting."""
+        runs = self._runs()
+        latest = next(runs, None)
+        waiting = waiting_units(self._selected_results(latest)) if latest else None
+        if latest is None or not waiting:
+            return None
+        own = {revision.commit for revision in self._runs_of_version(latest)}
+        follows_failure = False
+        for run in (each for each in runs if each.revision.commit not in own):
+            results = self._selected_results(run)
+            undeployed = {unit for unit in waiting & results.keys() if not is_deployed(results[unit])}
+            if has_failure(results):
+                follows_failure = True
+            elif run.source_commit == latest.source_commit:
+                # A unit that waited then too is not part of the rollback.
+                return run if follows_failure and undeployed != waiting else None
+            elif not undeployed:
+                return None
+        return None
+
+    def failed_commit(self, since: RecordedRun) -> str | None:
+        """Return the source commit of the newest failure after a run, other than a failure of that run's commit."""
+        failed = (each for each in self._runs_after(since) if has_failure(self._results(each)))
+        commits = [each.trailers[SOURCE_COMMIT] for each in failed]
+        others = [commit for commit in commits if commit != since.source_commit]
+        return next(iter(others or commits), None)
+
+    def started_after(self, run: RecordedRun) -> set[str]:
+        """Return the units of a run that later runs have started."""
+        later = (entry for each in self._runs_after(run) for entry in self._results(each).items())
+        return {unit for unit, entry in later if has_started(entry) and unit in run.record.ownership}
+
+    def later_commits(self, run: RecordedRun) -> set[str]:
+        """Return the other source commits that were deployed after a run."""
+        return {each.trailers[SOURCE_COMMIT] for each in self._runs_after(run)} - {run.source_commit}
+
+    def target(self, run: RecordedRun, failing: Set[str]) -> RollbackTarget:
+        """Describe a run for the rollback of the `failing` units."""
+        promotions = (each for each in self._after(run) if each.trailers.get(OPERATION) == "promote")
+        later = [each for revision in promotions for each in self._states.promotions_at(revision).values()]
+        return RollbackTarget(
+            Deployment(run.source_commit, run.revision.at),
+            frozenset(run.record.ownership),
+            self._states.promotions_at(run.revision),
+            tuple(later),
+            is_worktree="worktreeSource" in parse_transition(self._message(run.revision)).summary,
+            only=self._units_to_restore(run, failing),
+        )
+
+    def _units_to_restore(self, run: RecordedRun, failing: Set[str]) -> tuple[str, ...]:
+        """Return the units that ran after a run, if the others have changes that --unit has kept back."""
+        selected = set(failing).union(*map(self._results, self._runs_after(run)))
+        kept_back = waiting_units(self._unselected_results(run)) - selected
+        return tuple(sorted(selected.intersection(run.record.ownership))) if kept_back else ()
+
+    def _runs(self) -> Iterator[RecordedRun]:
+        if self._snapshot.environment_record is None:
+            return
+        observed_commit = self._snapshot.observed_commit
+        for revision in filter(_is_run, self._own(self._states.desired)):
+            record = self._states.reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment)
+            # On a shared ref, the commit may belong to another project with the same environment name.
+            if record is not None and record.source_commit == revision.trailers[SOURCE_COMMIT]:
+                yield RecordedRun(revision, record, observed_commit)
+            observed_commit = revision.trailers.get(READ_OBSERVED, "")
+
+    def _is_complete(self, run: RecordedRun, suspects: Set[str]) -> bool:
+        def allows(results: Results) -> bool:
+            return all(self._allows_rollback(unit, entry, run, suspects) for unit, entry in results.items())
+
+        # The second check may have to render the commit.
+        return allows(self._selected_results(run)) and allows(self._unselected_results(run))
+
+    def _allows_rollback(self, unit: str, entry: Mapping[str, Any], run: RecordedRun, suspects: Set[str]) -> bool:
+        if has_failed(entry):
+            return self._has_recovered(unit, run)
+        if has_failed_test(entry):
+            return False
+        if was_held(entry) and unit in suspects:
+            # The hold may have hidden the change that fails now, and a rollback would run it again.
+            return self._was_current(unit, run)
+        is_required = unit in suspects or not suspects
+        return is_deployed(entry) or not is_required
+
+    def _selected_results(self, run: RecordedRun) -> Results:
+        """Return each unit's latest result. A run with --unit lists only some, so earlier runs supply the others."""
+        missing = set(run.record.ownership)
+        results: dict[str, Mapping[str, Any]] = {}
+        for earlier in self._runs_of_version(run):
+            results |= {unit: entry for unit, entry in self._results(earlier).items() if unit in missing}
+            missing -= results.keys()
+            if not missing:
+                break
+        return results
+
+    def _unselected_results(self, run: RecordedRun) -> Results:
+        """Return the status, as a result, of each unit that no run of a version has selected."""
+        commit = run.revision.commit
+        if commit not in self._unselected:
+            units = set(run.record.ownership) - self._selected_results(run).keys()
+            past = self._past_results(commit, self._own_observed_commit(run)) if units else {}
+            self._unselected[commit] = {unit: {"result": past.get(unit, Result.BLOCKED)} for unit in units}
+        return self._unselected[commit]
+
+    def _own_observed_commit(self, run: RecordedRun) -> str:
+        """Return the observed commit that a run wrote, or else the one that it read."""
+        trailers = run.revision.trailers
+        read = trailers.get(READ_OBSERVED, "")
+        for revision in islice(self._states.observed, _SEARCHED_COMMITS):
+            if revision.commit == read or revision.trailers.get(RUN_ID) == trailers.get(RUN_ID):
+                return revision.commit
+        return read
+
+    def _runs_of_version(self, run: RecordedRun) -> Iterator[Revision]:
+        """Yield a run and those before it, back to a change of the source commit or a promotion."""
+        for revision in self._own(self._states.desired):
+            if revision.position < run.revision.position:
+                continue
+            if revision.trailers.get(OPERATION) == "promote":
+                return
+            if not _is_run(revision):
+                continue
+            if revision.trailers[SOURCE_COMMIT] != run.source_commit:
+                return
+            yield revision
+
+    def _after(self, run: RecordedRun) -> Iterator[Revision]:
+        return takewhile(lambda each: each.position < run.revision.position, self._own(self._states.desired))
+
+    def _runs_after(self, run: RecordedRun) -> Iterator[Revision]:
+        return filter(_is_run, self._after(run))
+
+    def _has_recovered(self, unit: str, run: RecordedRun) -> bool:
+        """Return whether a failed unit got its receipt without a new desired commit, as `recover --accept` does."""
+        desired = self._desired(unit, run.revision)
+        # A unit that failed before it started still has its previous document, which its previous receipt matches.
+        if desired is None or desired.source_commit != run.source_commit:
+            return False
+        return self._has_receipt(desired, run.observed_commit)
+
+    def _was_current(self, unit: str, run: RecordedRun) -> bool:
+        """Return whether a held unit had succeeded and had no change waiting."""
+        desired = self._desired(unit, run.revision)
+        if desired is None or (desired.hold is not None and desired.hold.pending is not None):
+            return False
+        return self._has_receipt(desired, run.observed_commit)
+
+    def _desired(self, unit: str, run: Revision) -> DesiredUnit | None:
+        return self._states.reader.read(codec.DESIRED_UNIT, run, run.paths.desired(unit))
+
+    def _has_receipt(self, desired: DesiredUnit, observed_commit: str) -> bool:
+        revisions = islice(self._states.observed, _SEARCHED_COMMITS)
+        revision = next((each for each in revisions if each.commit == observed_commit), None)
+        if revision is None:
+            return False
+        observed = self._states.reader.observed(revision, desired.unit.name)
+        if observed is None or observed.receipt is None or observed.condition is not None:
+            return False
+        return observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
+
+    def _results(self, run: Revision) -> Results:
+        return unit_results(self._message(run))
+
+    def _message(self, run: Revision) -> str:
+        if run.commit not in self._messages:
+            self._messages[run.commit] = self._states.reader.access.message(run.commit)
+        return self._messages[run.commit]
+
+    def _own(self, revisions: Iterable[Revision]) -> Iterator[Revision]:
+        """Skip the commits of other environments that share the ref."""
+        searched = islice(revisions, _SEARCHED_COMMITS)
+        return (revision for revision in searched if revision.trailers.get(ENVIRONMENT) in self._names)
+
+
+def _is_run(revision: Revision) -> bool:
+    """Return whether a commit records a reconcile, or imports one that was killed."""
+    return revision.trailers.get(OPERATION) in ("reconcile", "recover") and SOURCE_COMMIT in revision.trailers
