@@ -56,7 +56,7 @@ from nyl.engine.run.newer_tip import check_tip
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run
-from nyl.engine.run.survey import resolve_environment
+from nyl.engine.run.survey import read_rotations, resolve_environment
 from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.git.partial_clones import hand_over
 from nyl.git.remote.remotes import Remote
@@ -239,10 +239,8 @@ class ReconcileRun(Run):
         states = self._invocation.states
         self._warnings += self._check_source(snapshot)
         facts = self._run_facts(snapshot)
-        if self._workspace.config.secrets.uses_sops:
-            from nyl.engine.execution.rotations import Rotations
-
-            self._rotations = Rotations(self._invocation, prepared, snapshot)
+        self._rotations = read_rotations(self._invocation, prepared, snapshot)
+        if self._rotations is not None:
             self._warnings += self._rotations.check_file()
             facts = replace(facts, with_secret_versions=self._rotations.with_versions)
         permissions = self._teardown_permissions()
@@ -261,6 +259,7 @@ class ReconcileRun(Run):
             slots=executor.slots,
             preceding=self._preceding,
             own=own,
+            rotations=self._rotations,
         )
         self._warnings += claim_warnings(states, prepared, self._resolver, self._only, planning=False)
         return own
