@@ -189,12 +189,7 @@ class _Planner(Struct):
             check_unit_names(name, self.explained[name], prepared.units.keys() | survey.snapshot.desired.keys())
         if survey.snapshot.environment_record is not None:
             self.deployed.add(survey.snapshot.environment_record.source_commit)
-        warnings = [*notices, *survey.warnings]
-        if self.invocation.workspace.config.secrets.uses_sops:
-            from nyl.engine.execution.rotations import Rotations
-
-            rotations = Rotations(self.invocation, prepared, survey.snapshot)
-            warnings += rotations.plan_warnings(survey.resolutions, survey.ledger, reapplied)
+        warnings = [*notices, *survey.warnings, *survey.secret_warnings(reapplied)]
         if records := unapplied_records(prepared, survey.snapshot):
             from nyl.engine.promotion.records import rejected_promotions
 
