@@ -399,6 +399,8 @@ class UnitReport(Struct, frozen=True):
     """Divides `changes` into a summary and diffs, if the driver does."""
     input_values: Mapping[str, Any] | None = None
     """plan: the values of the unit's references and promotions by pointer, if it has a fingerprint. Never printed."""
+    rotated_secrets: tuple[str, ...] = ()
+    """plan: the secrets for which `secrets.redeploy` runs the unit. Used only for text."""
     is_uncompared: bool = False
     """plan: whether the unit could not be compared with the pull request's base branch. Used only for text."""
 
