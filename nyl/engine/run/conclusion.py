@@ -262,7 +262,7 @@ class Conclusion(Struct, frozen=True, dict=True):
         diagnostics += self._with_source_options(recreations)
         moved = moved_repository_warnings(self.prepared, self.resolutions, self.ledger)
         diagnostics += self._with_source_options(moved)
-        diagnostics += self.warnings
+        diagnostics += self._with_source_options(self.warnings)
         if self.only:
             diagnostics += self._with_source_options(former_incarnation_warnings(environment, rows))
         return diagnostics
