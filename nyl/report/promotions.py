@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from nyl.core.clock import Instant
+from nyl.core.codes import Code
 from nyl.core.sentences import command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Facts, PromotionStatus, Report
@@ -48,7 +49,8 @@ def promotion_text(report: Report) -> str:
     head += "".join(f"  {f'{name}:':10} {one_line(value)}\n" for name, value in fields.items())
     changes = "".join(f"{_diff_line(line, facts)}\n" for line in promotion_diff(section))
     deploy = command("reconcile", section.environment, no_destroy=record["rollback"])
-    hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" else ""
+    is_gate = any(each.code is Code.PROMOTION_UNUSED for each in section.diagnostics)
+    hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" and not is_gate else ""
     return "\n".join(filter(None, (head, changes, evidence_table(record, facts).text, hint)))
 
 

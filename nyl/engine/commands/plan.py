@@ -35,6 +35,7 @@ from nyl.engine.model.requests import (
 )
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import Awaited, Cause
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.promotions import AssumedPromotion, unapplied_records, unpromoted_values_notice
@@ -43,6 +44,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, selected_environments, undeclared_warnings
 from nyl.engine.prepare.units import analyzes_sources
+from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.removal_checks import check_decommission, current_commits
@@ -190,6 +192,7 @@ class _Planner(Struct):
         if survey.snapshot.environment_record is not None:
             self.deployed.add(survey.snapshot.environment_record.source_commit)
         warnings = [*notices, *survey.warnings, *survey.secret_warnings(reapplied)]
+        warnings += _mistake_warnings(self.invocation.workspace, prepared)
         if records := unapplied_records(prepared, survey.snapshot):
             from nyl.engine.promotion.records import rejected_promotions
 
@@ -311,6 +314,16 @@ class _Planner(Struct):
         if checked is None:
             return replace(unit, explanation=OUTSIDE)
         return replace(unit, explanation=explain(checked, survey.resolutions[unit.unit], survey.ledger))
+
+
+def _mistake_warnings(workspace: Workspace, prepared: PreparedEnvironment) -> Iterator[Diagnostic]:
+    yield from unused_path_warnings(workspace.worktree, prepared.name)
+    if workspace.config.secrets.uses_sops:
+        from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
+
+        # A commit under review brings its own file.
+        commit = prepared.source.commit if prepared.source.is_proposal else workspace.updated_merge
+        yield from prepared_sops_warnings(workspace, prepared, commit)
 
 
 def _obstacles(name: str, survey: Survey) -> dict[str, str]:

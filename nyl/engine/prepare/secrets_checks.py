@@ -9,6 +9,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
@@ -33,6 +34,13 @@ def secret_requests(units: Iterable[CheckedUnit]) -> Iterator[SecretRequest]:
         may_be_empty = spec.get("env", {}).get("allowEmptySecrets", ())
         for key in (*unit.rendered.secrets.values(), *secret_keys(unit.driver, spec)):
             yield SecretRequest(unit.name, key, key in may_be_empty)
+
+
+def prepared_sops_warnings(
+    workspace: Workspace, prepared: PreparedEnvironment, commit: str | None = None
+) -> list[Diagnostic]:
+    """Check the units of an environment's source commit against the file in the working tree, or at `commit`."""
+    return sops_warnings(workspace, prepared.environment, secret_requests(prepared.units.values()), commit)
 
 
 def sops_warnings(

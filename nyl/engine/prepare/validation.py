@@ -335,10 +335,17 @@ def path_errors(project: Project, environments: Set[str], units_of: Renderings) 
     yield from _cycle_errors(project, environments)
 
 
-def unused_path_warnings(project: Project, target: str) -> Iterator[Diagnostic]:
-    """Warn about each path that gives its target neither a commit nor values. A team may still use one as a gate."""
+def unused_path_warnings(project: Project, target: str, only: str | None = None) -> Iterator[Diagnostic]:
+    """Warn about each path, or `only` one, that gives its target neither a commit nor values.
+
+    This is not an error, because a team may use `nyl promote` as a gate.
+    """
+    environment = project.environments.get(target)
+    if environment is None:
+        return
     for path in project.paths_to(target):
-        if path.values or project.environments[target].source.promotion_path == path.name:
+        is_used = bool(path.values) or environment.source.promotion_path == path.name
+        if is_used or only not in (None, path.name):
             continue
         yield Diagnostic(
             Code.PROMOTION_UNUSED,

@@ -27,7 +27,7 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source, check_allowed_source, decide_source, promoted_source, watch_sources
 from nyl.engine.prepare.states import States, ci_run
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
-from nyl.engine.prepare.validation import path_errors
+from nyl.engine.prepare.validation import path_errors, unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.promotion.decision import (
     PromoteRequest,
@@ -75,7 +75,9 @@ def promote(workspace: Workspace, request: PromoteRequest, lookup: ApproverLooku
     except NylError as error:
         section = EnvironmentReport.failed(path.to_environment, error)
         return Report(ReportKind.OPERATION, (section,), operation=_OPERATION)
-    section = replace(report.environments[0], details=report.details)
+    (section,) = report.environments
+    unused = unused_path_warnings(workspace.worktree, path.to_environment, only=path.name)
+    section = replace(section, details=report.details, diagnostics=(*section.diagnostics, *unused))
     return replace(report, environments=(section,), details={key: report.details[key] for key in ("outcome", "record")})
 
 
@@ -247,7 +249,7 @@ class _Promoter:
         record = promotion_record(search, promotion, requester, self._source_units or {})
         record = replace(record, secret_ranges=secret_ranges(record.plain_values, workspace.secret_values()))
         check_allowed_source(workspace, self._target, record.source_commit)
-        _check_target(workspace, self._target, record, snapshot.promotions)
+        mistakes = _check_target(workspace, self._target, record, snapshot.promotions)
         reruns = _check_rollback(workspace, self._target, record, snapshot) if record.rollback else ()
         # The warning's command must suit the state that this command leaves, or it would omit the release's units.
         left = snapshot if request.dry_run else _with_record(snapshot, record)
@@ -266,7 +268,7 @@ class _Promoter:
                 "previous": previous,
                 "skipped": _skipped(search, promotion),
             },
-            diagnostics=(*promotion_warnings(search, promotion, record), *secrets, *reruns),
+            diagnostics=(*promotion_warnings(search, promotion, record), *mistakes, *secrets, *reruns),
         )
 
 
@@ -315,10 +317,11 @@ def _document(record: PromotionRecord | None) -> Data | None:
 
 def _check_target(
     workspace: Workspace, environment: Environment, record: PromotionRecord, records: Mapping[str, PromotionRecord]
-) -> None:
+) -> list[Diagnostic]:
     """Validate the target as its next reconcile would, after `record` joins its stored `records`.
 
-    Raises NYL-PROMOTION-INVALID for each problem. Values of other paths may still be missing.
+    Returns the warnings about its SOPS file. Raises NYL-PROMOTION-INVALID for each problem. Values of other paths may
+    still be missing.
     """
     records = {**records, record.path: record}
     source = _source(workspace, environment, records) or Source(record.source_commit)
@@ -346,6 +349,11 @@ def _check_target(
             )
         )
     problems.raise_any()
+    if not workspace.config.secrets.uses_sops:
+        return []
+    from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
+
+    return prepared_sops_warnings(workspace, prepared)
 
 
 def _source(workspace: Workspace, environment: Environment, records: Mapping[str, PromotionRecord]) -> Source | None:
