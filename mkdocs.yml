@@ -51,6 +51,7 @@ nav:
   - CI:
       - GitHub workflows: integrations/github.md
       - The GitHub Action: integrations/action.md
+      - Notifications: integrations/notifications.md
       - Other CI systems and Git hooks: integrations/ci.md
   - Operations:
       - Troubleshooting: operations/troubleshooting.md

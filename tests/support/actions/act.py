@@ -10,6 +10,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from tests.support.actions.events import Event
 from tests.support.actions.third_party import SCRIPTS, composite_action
@@ -38,6 +39,28 @@ _SCRIPTS = SCRIPTS | {
 }
 
 
+def run_act(tmp: Path, workflow: Path, event: Event, *options: str, cwd: Path, exits: int) -> str:
+    """Run a workflow file without Docker, check act's exit code and return the log."""
+    (tmp / "event.json").write_text(json.dumps(event.payload))
+    command = [
+        *(tool("act"), event.name, "-W", workflow, "-e", tmp / "event.json"),
+        *("-a", "octocat", "-P", "ubuntu-latest=-self-hosted", "--action-offline-mode", "--no-skip-checkout"),
+        *("--no-cache-server", "--cache-server-addr=127.0.0.1", "--artifact-server-addr=127.0.0.1"),
+        *("--container-daemon-socket=-", "--action-cache-path", tmp / "act"),
+        *options,
+    ]
+    environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text()) | {
+        "PATH": "/usr/bin:/bin",
+        "GOGC": "800",
+        "ACT_DISABLE_VERSION_CHECK": "1",
+        "DOCKER_HOST": f"unix://{tmp}/none.sock",
+    }
+    result = subprocess.run(command, cwd=cwd, env=environ, capture_output=True, text=True, timeout=600)
+    (tmp / f"{workflow.stem}.log").write_text(result.stdout + result.stderr)
+    assert result.returncode == exits, result.stdout + result.stderr
+    return result.stdout
+
+
 @dataclass
 class Act:
     """Runs the workflows in `world`, which is a clone of the Gitea repository."""
@@ -58,7 +81,6 @@ class Act:
     def run(self, workflow: str, event: Event, *, exits: int = 0, at_gate: str = "", only: str = "") -> str:
         """Run a workflow and return its log. `only` limits a matrix to one environment."""
         tmp = self.world.tmp
-        (tmp / "event.json").write_text(json.dumps(event.payload))
         file = self.world.root / f".github/workflows/nyl-{workflow}.yml"
         if _UNKNOWN_KEYS.search(text := file.read_text()):
             file = tmp / file.name
@@ -79,27 +101,14 @@ class Act:
             "ARTIFACTS": tmp / "artifacts",
             "AT_GATE": at_gate,
         }
-        command = [
-            *(tool("act"), event.name, "-W", file, "-e", tmp / "event.json"),
-            *("-a", "octocat", "-P", "ubuntu-latest=-self-hosted", "--action-offline-mode", "--no-skip-checkout"),
-            *("--no-cache-server", "--cache-server-addr=127.0.0.1", "--artifact-server-addr=127.0.0.1"),
-            *("--container-daemon-socket=-", "--github-instance", self.gitea.url.removeprefix("http://")),
-            *("--action-cache-path", tmp / "act", "-s", f"GITHUB_TOKEN={TOKEN}"),
+        options = [
+            *("--github-instance", self.gitea.url.removeprefix("http://"), "-s", f"GITHUB_TOKEN={TOKEN}"),
             *(f"--secret={name}={value}" for name, value in self.secrets.items()),
             *self._local_actions(),
             *([f"--matrix=environment:{only}"] if only else []),
             *(f"--env={name}={value}" for name, value in variables.items()),
         ]
-        environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text()) | {
-            "PATH": "/usr/bin:/bin",
-            "GOGC": "800",
-            "ACT_DISABLE_VERSION_CHECK": "1",
-            "DOCKER_HOST": f"unix://{tmp}/none.sock",
-        }
-        result = subprocess.run(command, cwd=self.world.root, env=environ, capture_output=True, text=True, timeout=600)
-        (tmp / f"{workflow}.log").write_text(result.stdout + result.stderr)
-        assert result.returncode == exits, result.stdout + result.stderr
-        return result.stdout
+        return run_act(tmp, file, event, *options, cwd=self.world.root, exits=exits)
 
     def _local_actions(self) -> Iterator[str]:
         text = "".join(file.read_text() for file in (self.world.root / ".github").rglob("*.yml"))
