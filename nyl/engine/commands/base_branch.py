@@ -138,6 +138,7 @@ class _Comparison:
         # The plan lists producers first, so a consumer finds their results here.
         self._origin = cache(self._find_origin)
         self._versions = cache(self._find_versions)
+        self._rotated = cache(self._find_rotated)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
         """Set `on_base` and `is_uncompared` for an environment's units."""
@@ -155,7 +156,7 @@ class _Comparison:
             return versions
         old, new = versions
         row = self._working[address]
-        if _inputs(old, row.unit) != _inputs(new, row.unit):
+        if _inputs(old, row.unit) != _inputs(new, row.unit) or row.unit in self._rotated(new.name):
             return _Origin.PULL_REQUEST
         # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
         if row.unit not in new.units or row.verdict is Action.TEARDOWN:
@@ -180,9 +181,12 @@ class _Comparison:
             if before is None or before.state != declared.state:
                 return _Origin.PULL_REQUEST
             if before.source == declared.source:
-                if commit != (workspace.updated_merge or workspace.head):
+                if commit == (workspace.updated_merge or workspace.head):
+                    base_commit = self._base
+                elif self._rotated(environment):
+                    base_commit = commit  # only the secrets differ
+                else:
                     return _Origin.BASE  # the environment does not follow the base branch, so both deploy this commit
-                base_commit = self._base
             elif before.source.promotion_path:
                 return _Origin.UNKNOWN  # only the state has the promoted commit
             else:
@@ -192,6 +196,18 @@ class _Comparison:
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
+
+    def _find_rotated(self, environment: str) -> set[str]:
+        """Return the units that run because the pull request changes their secrets, or sets `secrets.redeploy`."""
+        workspace = self._workspace
+        rows = [row for at, row in self._working.items() if at.environment == environment and row.rotated_secrets]
+        if not rows:
+            return set()
+        if not workspace.config_at(self._base).secrets.redeploy:
+            return {row.unit for row in rows}
+        file = SecretsFile(workspace, environment, workspace.updated_merge or workspace.head)
+        changed = file.current.changed_keys(file.at(self._base))
+        return {row.unit for row in rows if changed.intersection(row.rotated_secrets)}
 
     def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
         """Yield the producers whose work contributes to a unit's plan."""

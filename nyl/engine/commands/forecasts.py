@@ -112,6 +112,8 @@ class Previews(Struct):
         for name in prepared.order:
             unit = prepared.units[name]
             resolution = self.survey.resolutions[name]
+            if name in self.rows:
+                self._update(name, rotated_secrets=self.survey.rotated_secrets(name))
             if plans.is_denied(name):
                 continue  # It will not run, so its consumers stay blocked.
             if resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):

@@ -116,7 +116,8 @@ class Rotations:
             warnings.append(self._pending(kept).reapply_warning(affected, can_redeploy=can_redeploy))
         if redeployed and self._proposed and prepared.environment.source.promotion_path:
             warnings.append(self._pending(redeployed).promoted_warning())
-        options = RunOptions(prepared.source.override, bool(prepared.source.worktree))
+        source = prepared.source
+        options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
         return with_run_options(warnings, prepared.name, options)
 
     def _old_secrets(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:

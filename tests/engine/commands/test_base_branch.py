@@ -12,6 +12,7 @@ from nyl.engine.model.results import Action
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
 
 HOST = {"host": from_unit("network", "host")}
@@ -85,3 +86,24 @@ def test_a_new_pin_causes_only_the_differences_from_the_old_one(world: World) ->
     base = world.environment(source={"revision": "main", "commit": old_pin}).commit()
     found = origins(world.environment(source={"revision": "main", "commit": new_pin}), base)
     assert found == {"db": "base", "app": "base", "old": "base", "new": "own"}
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("rotated_on_base", "redeploys_on_base", "origin"),
+    [(False, True, "own"), (True, True, "base"), (True, False, "own")],
+)
+def test_a_rotation_is_the_work_of_the_pull_request_that_makes_it_run(
+    tmp_path: Path, rotated_on_base: bool, redeploys_on_base: bool, origin: str
+) -> None:
+    settings = '[secrets]\nprovider = "sops"\nfile = "secrets.yaml"\n'
+    redeploying = f"{settings}redeploy = true\n"
+    world = World(tmp_path).environment().write("nyl.toml", redeploying if redeploys_on_base else settings)
+    encrypt(world, "secrets.yaml", "token: old-token\n")
+    world.unit("db", env={"secrets": {"TOKEN": "token"}}, idempotent=True).unit("app", dependsOn=["db"])
+    base = world.initialise().commit()
+    world.reconcile()
+    set_secret(world, "secrets.yaml", "token", "new-token")
+    if rotated_on_base:
+        base = world.commit()
+    assert origins(world.write("nyl.toml", redeploying), base) == {"db": origin, "app": origin}
