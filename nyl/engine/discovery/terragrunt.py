@@ -89,6 +89,9 @@ class TerragruntRoot(WrappedModule):
         visible = (path for path in reads.sought if ANY not in path and "/." not in f"/{path}")
         directories = (path for path in visible if (worktree / path).is_dir())
         files += [path for path in directories if not reads.tree.is_directory(reads.tree.resolve(path).path or "")]
+        # A hook may create the files that the working tree lacks.
+        has_hooks = bool(self.config.blocks("terraform", "before_hook"))
+        files += [path for path in self.ignored_paths(worktree) if not has_hooks or (worktree / path).exists()]
         yield from review_ignored_files(reads.tree, worktree, self.config.directory, files)
         if self.module.directory != self.config.directory:
             problems = review_ignored_files(reads.tree, worktree, self.module.directory)

@@ -169,7 +169,8 @@ class Proposer(Struct, frozen=True):
             for env in self.placement.environments
         }
         reviews += [review for module in instances.values() for review in review_module(self.tree, module)]
-        reviews += review_ignored_files(self.tree, self.worktree, directory)
+        ignored = {path for module in set(instances.values()) for path in module.ignored_paths(self.worktree)}
+        reviews += review_ignored_files(self.tree, self.worktree, directory, ignored)
         used = services(root.modules, (source for _, source in root.remote_modules))
         if "env" in defaults:
             reviews += _review_default_env(defaults["env"], used)

@@ -272,6 +272,18 @@ class RootModule:
         """Whether the state is a file with a relative path."""
         return self.state is not None and CLONE in self.state
 
+    def ignored_paths(self, worktree: Path) -> list[str]:
+        """Return the paths that the modules read, but that Git ignores and no `spec.prepare` provides."""
+        from nyl.units.terraform.analysis.ignored_paths import ignored_paths
+
+        if "prepare" in self._spec:
+            return []
+        if not self.module.files:  # Terragrunt's `source`
+            self._reads.needed.add(self.module.directory)
+        scopes = _with_children(self._scope, skips_unused=True)
+        blocks = [(scope, each) for scope in scopes for each in scope.module.blocks if _may_have_instances(scope, each)]
+        return ignored_paths(blocks, self._reads, worktree)
+
     def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
         """Yield the address, source location and state location of each data source that reads another state."""
         for scope in _with_children(self._scope, skips_unused=True):
@@ -370,7 +382,10 @@ def review_module(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProble
 def review_requirements(root: RootModule) -> Iterator[AdoptionProblem]:
     """Yield what a module may lack when it runs, such as variables and credentials."""
     if unset := root.unset_variables:
-        fix = "set spec.variables or spec.varFiles, or export TF_VAR_<name> and list it in spec.env.optional"
+        fix = (
+            "set spec.variables or spec.varFiles, or export TF_VAR_<name> and list it in spec.env.optional; a new "
+            "exported value does not run the unit, so for an image tag see docs/guide/terraform.md#deploy-an-image-tag"
+        )
         yield AdoptionProblem(f"Required variables have no value in the repository: {', '.join(unset)}.", fix)
     for provider in unauthenticated_providers(root.modules):
         if provider == "github":
@@ -392,17 +407,15 @@ def review_ignored_files(
 ) -> Iterator[AdoptionProblem]:
     """Report files that a manual run loads but that are missing from a unit's checkout.
 
-    `others` are further files that the unit reads, from the repository root.
+    `others` are further paths that the unit reads, from the repository root.
     """
     loaded = [path.name for path in (worktree / directory).glob("[!.]*") if str(path).endswith(_AUTOLOADED)]
-    read = [
-        name for name in _file_arguments(read_module(tree, directory).blocks) if (worktree / directory / name).is_file()
-    ]
     paths = {name: posixpath.join(directory, name) for name in loaded}
-    paths |= {name: tree.resolve(posixpath.join(directory, name)).path or "" for name in read}
     paths |= {posixpath.relpath(f"/{path}", f"/{directory}"): tree.resolve(path).path or "" for path in others}
     if ignored := sorted(name for name, path in paths.items() if path and _is_untracked(tree, path)):
         fix = "commit the files, or move their values to spec.variables and spec.env.secrets"
+        if not set(ignored).issubset(loaded):
+            fix = f"build or download them with spec.prepare, and list its inputs in spec.files; otherwise {fix}"
         yield AdoptionProblem(f"The unit cannot read files that Git ignores: {', '.join(ignored)}.", fix, True)
     lock = posixpath.join(directory, _LOCK_FILE)
     if (worktree / lock).is_file() and lock not in tree.entries:
@@ -440,23 +453,6 @@ def _review_files(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProble
 
 def _is_untracked(tree: SourceTree, path: str) -> bool:
     return path not in tree.entries and not tree.submodules_above(path)
-
-
-def _file_arguments(blocks: Iterable[HclBlock]) -> Iterator[str]:
-    """Yield the relative paths in calls such as `file("a")` and `templatefile("${path.module}/a", {})`."""
-    for block in blocks:
-        yield from _file_arguments(block.blocks)
-        pending = list(block.attributes.values())
-        while pending:
-            kind, detail, *operands = pending.pop()
-            pending += operands
-            if kind != "call" or not detail[0].startswith(("file", "templatefile")):
-                continue
-            match operands[:1]:
-                case [["literal", str(path)]] if not path.startswith("/"):
-                    yield path
-                case [["template", _, ["get", _, ["name", "path"], _], ["literal", str(path)]]]:
-                    yield path.lstrip("/")
 
 
 def _runs_program(module: Module) -> bool:

@@ -43,6 +43,7 @@ from nyl.units.source_analysis import SourceAnalysis
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import read_module
 from nyl.units.terraform.binary import TerraformError, version_warnings
+from nyl.units.terraform.builds import build, run_prepare, without_built_values
 from nyl.units.terraform.changes import (
     ModuleDeclarations,
     ShownPlan,
@@ -72,6 +73,7 @@ from nyl.units.terraform.workdir import Preparation, Purpose, Workdir, open_work
 from nyl.units.withheld import Preflight, Start
 
 _MAX_LISTED = 3
+_BUILD_MAY_DIFFER = "`prepare` may have built different files"
 _TEARDOWN_NEEDS_MOCKS = (
     "the teardown needs `mock_outputs`, and nyl never applies mocks; apply the dependency again, or run `destroy` with "
     "`nyl exec`"
@@ -87,7 +89,7 @@ class TerraformDriver:
     behavior_version = 1
     default_timeout = timedelta(hours=1)
     reference_fields: tuple[str, ...] = ("/variables", "/backend")
-    neutral_fields: tuple[str, ...] = ("lockfile", "lockTimeout", "checkout")
+    neutral_fields: tuple[str, ...] = ("lockfile", "lockTimeout", "checkout", "routineReplacements")
 
     def schema(self) -> Mapping[str, Any]:
         """Return the JSON Schema of the kind-specific spec fields."""
@@ -147,6 +149,7 @@ class TerraformDriver:
         """Create a plan, check the approval, apply the plan and read the outputs."""
         started = False
         try:
+            build(self.program, unit, context)
             with open_workdir(self.program, unit, context, Preparation(Purpose.APPLY, mask_variables)) as workdir:
                 plan = _confirmed_plan(workdir)
                 if not isinstance(plan, _Plan):
@@ -190,6 +193,7 @@ class TerraformDriver:
         credentials are enough.
         """
         try:
+            build(self.program, unit, context)
             with open_workdir(self.program, unit, context, Preparation(before_init=mask_variables)) as workdir:
                 plan = _Plan(workdir, make_plan(workdir, lock=False, state=StateUse.READ))
                 drift = _drift(plan, receipt)
@@ -208,6 +212,7 @@ class TerraformDriver:
     ) -> NativeOutcome:
         """Initialize the module and return a command that uses the unit's state and variables."""
         try:
+            run_prepare(unit, context)
             how = Preparation(keeps_mocks="apply" not in arguments[:1])
             workdir = with_workspace(prepared(self.program, unit, context, how))
             command = workdir.native(arguments)
@@ -248,6 +253,7 @@ class TerraformDriver:
         self, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, make: Callable[[Workdir], SavedPlan]
     ) -> Iterator["_Plan"]:
         """Create a plan without Terragrunt's mocks, or with them if that fails. Raises TerraformError."""
+        build(self.program, unit, context)
         with ExitStack() as stack:
             try:
                 workdir = stack.enter_context(open_workdir(self.program, unit, context, how))
@@ -295,9 +301,13 @@ class _Plan:
         readable = self.workdir.context.readable
         destructions = tuple(readable(line.encode()).strip() for line in change.destructions)
         document = b"" if self.saved.is_empty else self.saved.json
-        return Planned(
+        planned = Planned(
             "", change.digest, destructions, change.resources, change.outputs, change.values, document=document
         )
+        unit = self.workdir.unit
+        if "prepare" not in unit.spec:
+            return planned
+        return without_built_values(planned, self.saved.document, unit, self.workdir.context.execution_key)
 
     def text(self) -> str:
         return plan_text(self.workdir, self.saved)
@@ -367,7 +377,8 @@ def _drift(plan: _Plan, receipt: ReceiptFacts) -> str:
     is_empty = plan.saved.is_empty
     change = None if is_empty and parsed_declarations(plan.workdir) else plan.shown.change
     if change is not None and not is_empty and not change.only_reads:
-        return _summarize(change.steps)
+        summary = _summarize(change.steps)
+        return f"{summary} ({_BUILD_MAY_DIFFER})" if "prepare" in plan.workdir.unit.spec else summary
     changed = _changed_outputs(receipt.outputs, plan.saved.stored_outputs)
     return _summarize(tuple(f"output {name} changed outside nyl" for name in changed)) if changed else ""
 

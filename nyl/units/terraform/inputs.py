@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from nyl.core.structs import replace
+from nyl.units.commands.steps import ARGV, arguments
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs, InputFiles, Inputs, literal_glob
 from nyl.units.sources import SOURCE_SCHEMA, source_field
 
@@ -31,6 +33,24 @@ def unit_schema(tool: str) -> Mapping[str, Any]:
                 "files under `source.path`. Local modules and files that the configuration refers to are added "
                 "automatically, except for absolute paths and files that a script opens. Listing other files turns "
                 "off the warnings about paths that nyl cannot determine.",
+            },
+            "prepare": {
+                **ARGV,
+                "description": "A command that builds or downloads files before `init`, as a shell script or a list of "
+                "arguments. It runs with the unit's `env` in the directory to which `source.path` is relative, and "
+                "requires `files`, which must include its inputs. `--plan` and digests then compare the unit's inputs "
+                "and resource actions, but not the planned values.",
+            },
+            "routineReplacements": {
+                "type": "array",
+                "items": {
+                    "type": "string",
+                    "pattern": "^[A-Za-z_][A-Za-z0-9_-]*$",
+                    "x-reason": "must be a resource type, such as aws_ecs_task_definition, not an address or a pattern",
+                },
+                "description": "Resource types that ordinary releases replace, such as `aws_ecs_task_definition`. "
+                "Their replacement counts as an update, so it needs no review of its own, but their deletion does. Not "
+                "part of the execution key.",
             },
             "checkout": {
                 "enum": ["full", "files"],
@@ -93,6 +113,7 @@ def unit_schema(tool: str) -> Mapping[str, Any]:
             },
         },
         "required": ["source"],
+        "dependentRequired": {"prepare": ["files"]},
     }
 
 
@@ -115,6 +136,26 @@ def unit_inputs(spec: Mapping[str, Any], program: str = "tofu") -> Inputs:
 
 
 def _discover(
+    spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
+) -> DiscoveredInputs:
+    found = _discover_module(spec, program, source, project)
+    if "prepare" not in spec:
+        return found
+    return replace(found, required=found.required | _named_files(spec["prepare"], source))
+
+
+def _named_files(step: Any, source: DeclaredSource) -> set[str]:
+    """Return the committed files that a step names, with the symlinks that lead to them."""
+    from nyl.units.commands.named_files import command_paths, tracked_file
+
+    files = set[str]()
+    for path in command_paths(arguments(step), source.directory):
+        if file := tracked_file(source.tree, path):
+            files.update((file, *source.tree.resolve(path).symlinks))
+    return files
+
+
+def _discover_module(
     spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
 ) -> DiscoveredInputs:
     if spec.get("terragrunt"):

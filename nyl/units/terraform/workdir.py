@@ -180,7 +180,7 @@ class Workdir(Struct, frozen=True, dict=True):
         def start(command: NativeCommand) -> ToolResult:
             return self.context.run(command.argv, variables=command.variables, cwd=command.cwd, translate=translate)
 
-        with _as_setup(self.context) if arguments[0] in _SETUP_COMMANDS else nullcontext():
+        with as_setup(self.context) if arguments[0] in _SETUP_COMMANDS else nullcontext():
             if self.terragrunt and arguments[0] in _THROUGH_TERRAGRUNT:
                 result = self.terragrunt.run(argv[1:], self.variables, start)
             else:
@@ -280,7 +280,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
 def prepared(program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation | None = None) -> Workdir:
     """Initialize a unit's module and select its workspace, without creating it. Raises TerraformError."""
-    with _file_errors():
+    with file_errors():
         return _prepare(program, unit, context, how or Preparation(), ExitStack())
 
 
@@ -293,7 +293,7 @@ def open_workdir(
     generated = [name for name in (LOCK_FILE, _BACKEND_FILE, _SCRATCH_FILE) if not os.path.lexists(directory / name)]
     cleanup = ExitStack()
     try:
-        with _file_errors():
+        with file_errors():
             workdir = _prepare(program, unit, context, how or Preparation(), cleanup)
         yield workdir
     finally:
@@ -304,11 +304,18 @@ def open_workdir(
                 remove(directory / name)
 
 
+def as_committed(program: str, unit: ResolvedUnit, context: ExecutionContext) -> Workdir:
+    """Return a unit's module for reading its files. Its tool has not been selected, so it cannot run commands."""
+    directory = context.located(unit.spec["source"]["path"], SOURCE)
+    binary = Binary(program, Path(program))
+    return Workdir(unit, context, binary, directory, directory / _DATA, {}, _var_files(unit, context))
+
+
 def with_workspace(workdir: Workdir) -> Workdir:
     """Create the unit's workspace if it does not exist. Call it before writing state. Raises TerraformError."""
     if workdir.workspace_exists:
         return workdir
-    with _file_errors():
+    with file_errors():
         (workdir.folder / _SCRATCH_FILE).unlink()
         (workdir.data / _REAL_BACKEND).replace(workdir.data / BACKEND_RECORD)
     result = workdir.run("workspace", "new", "-no-color", workdir.workspace)
@@ -324,7 +331,8 @@ def module_files(folder: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def _as_setup(context: ExecutionContext) -> Iterator[None]:
+def as_setup(context: ExecutionContext) -> Iterator[None]:
+    """Mark the unit's output as preparation, which reports may omit if the unit succeeds."""
     if not isinstance(context, UnitContext):
         yield
         return
@@ -336,7 +344,8 @@ def _as_setup(context: ExecutionContext) -> Iterator[None]:
 
 
 @contextmanager
-def _file_errors() -> Iterator[None]:
+def file_errors() -> Iterator[None]:
+    """Convert OSError to TerraformError."""
     try:
         yield
     except OSError as error:  # such as a full disk or a read-only cache

@@ -42,6 +42,10 @@ class FileReads:
         self.possible: set[str] = set()
         self.sought: set[str] = set()
         """The paths and patterns that were looked up, whether or not the repository has them."""
+        self.needed: set[str] = set()
+        """The files that functions read, and the modules and patterns for which the repository has no files."""
+        self.optional: set[str] = set()
+        """The files whose absence the module handles, as with `fileexists` or `try`."""
         self.unbounded: set[Location] = set()
         """Paths that could refer to any file."""
         self.outside: set[Location] = set()
@@ -88,6 +92,7 @@ class FileReads:
         modules = [self.module(each) for each in directories if not self.tree.submodules_above(f"{each}/")]
         if len(modules) == len(directories) and not any(module.files for module in modules):
             self.missing_modules.add(location)
+            self.needed.add(path)
         return modules
 
     def file(self, path: str, location: Location, *, optional: bool) -> list[str]:
@@ -95,10 +100,14 @@ class FileReads:
         located = self._locate(path, location)
         if located is None:
             return []
+        recorded = self.optional if optional else self.needed
         if ANY not in located:
+            recorded.add(located)
             self.add(located)
             return [located]
         matches = self._match(literal_glob(located))
+        if not matches:
+            recorded.add(located)
         matches = matches if optional else self._narrow(matches)
         self.possible.update(*matches.values())
         return list(matches)
@@ -115,9 +124,11 @@ class FileReads:
             return ANY
         is_static = ANY not in base + pattern
         names = []
-        for variant in _expand_braces(pattern):
-            glob = self._locate(f"{CLONE}/{literal_glob(base)}/{variant}", location)
-            for path, entries in self._match(glob).items() if glob else ():
+        globs = self._globs(base, pattern, location)
+        if all(is_hidden(path) for glob in globs for path in self._match(glob)):
+            self.needed.update(globs)
+        for glob in globs:
+            for path, entries in self._match(glob).items():
                 (self.required if is_static else self.possible).update(entries)
                 names += [posixpath.relpath(f"/{path}", f"/{base}")] if is_static else []
         return to_set(names) if is_static else ANY
@@ -140,6 +151,10 @@ class FileReads:
                 yield path, template
             else:
                 self.unbounded.add(Location(path))
+
+    def _globs(self, base: str, pattern: str, location: Location) -> list[str]:
+        paths = (f"{CLONE}/{literal_glob(base)}/{variant}" for variant in _expand_braces(pattern))
+        return list(filter(None, (self._locate(path, location) for path in paths)))
 
     def _locate(self, path: str, location: Location | None) -> str | None:
         """Convert a path to one from the repository root. Absolute paths mean the same in any checkout."""
@@ -200,6 +215,11 @@ class FileReads:
                 yield from self._walk(name, (*ancestors, real))
             else:
                 yield name, mode, (*resolved.symlinks, file)
+
+
+def is_hidden(path: str) -> bool:
+    """Return whether a file may only keep an empty directory in Git, as `.gitkeep` does."""
+    return posixpath.basename(path).startswith(".")
 
 
 def _decode(content: bytes) -> Value:

@@ -24,7 +24,9 @@ _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
 _EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")
-_LOCAL_PATH_ARGUMENTS = ("source_dir", "source_file", "source_path")
+LOCAL_PATH_ARGUMENTS = ("source_dir", "source_file", "source_path")
+LOCAL_FILES = (("local_file",), ("local_sensitive_file",))
+"""The first labels of the resources that write a file."""
 _CONSTANT_DATA = frozenset(
     {
         *("archive_file", "aws_iam_policy_document", "cloudinit_config", "google_iam_policy", "template_file"),
@@ -62,11 +64,13 @@ def scan_root(
             return scan_root(tree, request, variables, prunes=False)
         reads.unbounded.add(Location(root))
     warnings = list(_module_warnings(moving))
-    programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if _runs_program(block)]
+    programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if runs_program(block)]
     if programs:
         _add_program_files(reads, declared)
     if request.spec["checkout"] == "files":
         warnings += map(_private_checkout_warning, (*programs, *reads.unbounded))
+    if request.spec.get("prepare"):  # it may download the modules
+        reads.missing_modules.clear()
     warnings += path_warnings(reads, lists_data=bool(listed - reads.required))
     may_read_any = bool(programs or reads.unbounded or any(each.syntax_errors for each in reads.loaded.values()))
     reads_data = any(_reads_data(block) for loaded in reads.loaded.values() for block in loaded.blocks)
@@ -148,18 +152,19 @@ def _scan_module(scope: Scope, reads: FileReads, pruner: Pruner | None) -> Itera
         # Other blocks only pass values on; a directory in a local value is not necessarily read in full.
         is_consumer = not children and block.type not in ("locals", "output", "variable", "terraform")
         if relevant := pruner.prune(index, is_consumer=is_consumer) if pruner else block:
-            arguments = list(_arguments(scope, relevant, Frame((block.location.file,))))
+            arguments = list(block_arguments(scope, relevant, Frame((block.location.file,))))
             if is_consumer:
                 _scan_arguments(block, arguments, reads)
 
 
-def _arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Value]]:
+def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Value]]:
+    """Evaluate the arguments of every instance of a block and of its nested blocks."""
     for frame in scope.instances(block, outer):
         for name, expression in block.attributes.items():
             if name != "for_each" or block.type == "locals":
                 yield name, scope.evaluate(expression, frame)
         for nested in block.blocks:
-            yield from _arguments(scope, nested, frame)
+            yield from block_arguments(scope, nested, frame)
 
 
 def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
@@ -177,14 +182,14 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
         elif isinstance(value, list | dict):
             pending += [(key if is_known(key) and key != item else name, item) for key, item in elements(value)]
         elif isinstance(value, str):
-            if name in _LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
+            if name in LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
                 reads.unbounded.add(block.location)
             for path in _paths(name, value):
                 reads.mention(path, narrow=name in COMMAND_ARGUMENTS or ANY in path)
 
 
 def _is_output_or_source(block: HclBlock, argument: str) -> bool:
-    if block.type == "resource" and block.labels[:1] in (("local_file",), ("local_sensitive_file",)):
+    if block.type == "resource" and block.labels[:1] in LOCAL_FILES:
         return argument in ("filename", "content")
     return block.type == "module" and argument == "source"
 
@@ -202,9 +207,10 @@ def _paths(argument: str, value: str) -> list[str]:
     return [word for word in words if is_path or ("/" in word and word.strip(f"./{ANY}"))]
 
 
-def _runs_program(block: HclBlock) -> bool:
+def runs_program(block: HclBlock) -> bool:
+    """Return whether a block runs a program on the runner."""
     address = (block.type, *block.labels[:1])
-    return address in (("provisioner", "local-exec"), ("data", "external")) or any(map(_runs_program, block.blocks))
+    return address in (("provisioner", "local-exec"), ("data", "external")) or any(map(runs_program, block.blocks))
 
 
 def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
@@ -213,7 +219,7 @@ def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
         if reads.tree.mode(path) == SYMLINK:
             reads.mention(f"{CLONE}/{path}", narrow=True)
     for module in reads.loaded.values():
-        if declared.isdisjoint(module.files) and any(map(_runs_program, module.blocks)):
+        if declared.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
             reads.mention(f"{CLONE}/{module.directory}")
 
 
@@ -237,4 +243,5 @@ def path_warnings(reads: FileReads, *, lists_data: bool) -> Iterator[Diagnostic]
         problem = "The path leads outside the repository, so the file is not part of the unit's checkout or key."
         yield untracked_warning(location, problem, "commit the file to this repository, or use an absolute path")
     for location in reads.missing_modules:
-        yield untracked_warning(location, "The local module was not found.", "correct `source`, or commit the module")
+        fix = "correct `source`, commit the module, or download it with `spec.prepare`"
+        yield untracked_warning(location, "The local module was not found.", fix)

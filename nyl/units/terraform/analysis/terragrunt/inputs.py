@@ -47,7 +47,8 @@ def discover_terragrunt_inputs(
                 called = (each for call in calls for each in others.modules(module.directory, call, location))
                 added = (each.directory for each in called if not own.required.issuperset(each.files))
                 found += [own, *(discover_inputs(_module_spec(spec, each), program, source, project) for each in added)]
-    if config.setting("terraform", "source") is None:  # `generate` blocks may write the whole module
+    # `generate` blocks may write the whole module, and `prepare` may download it.
+    if config.setting("terraform", "source") is None or "prepare" in spec:
         reads.missing_modules.clear()
     warnings = {*_warnings(config, spec), *(warning for each in found for warning in each.warnings)}
     return DiscoveredInputs(

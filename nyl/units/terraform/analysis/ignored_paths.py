@@ -1,0 +1,109 @@
+"""Find the paths that a module reads, but that Git ignores, such as the results of a build."""
+
+import os
+import posixpath
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path, PurePosixPath
+
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.evaluation import Frame, Scope
+from nyl.units.terraform.analysis.file_reads import FileReads, is_hidden
+from nyl.units.terraform.analysis.scan import LOCAL_FILES, LOCAL_PATH_ARGUMENTS, block_arguments, runs_program
+from nyl.units.terraform.analysis.syntax import Expression, HclBlock
+from nyl.units.terraform.analysis.values import ANY, CLONE, options
+
+_AMBIGUOUS_ARGUMENTS = ("filename", "source")
+"""These can also be remote names, so only a value such as `${path.module}/app.zip` counts as a path."""
+
+
+def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, worktree: Path) -> list[str]:
+    """Return the ignored paths and patterns that the blocks read and do not write, from the repository root.
+
+    A path need not exist in the `worktree`, unless the module can do without it.
+    """
+    for scope, block in blocks:
+        if _calls_file_function(block):
+            list(block_arguments(scope, block, Frame((block.location.file,))))  # `reads` records the paths
+    paths = reads.needed - reads.optional
+    paths |= {path for path in reads.optional if (worktree / path).is_file()}
+    # Functions read their files during the plan, but a program can create the file that an argument refers to.
+    if not any(runs_program(block) for _, block in blocks):
+        paths |= _located(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
+    written = _located(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
+    missing = (path for path in paths if not _is_written(path, written) and not _is_tracked(reads.tree, path))
+    patterns = (path.replace(ANY, "*") for path in missing)
+    return sorted(path for path in patterns if _exists(worktree / path) or _matches_gitignore(reads.tree, path))
+
+
+def _calls_file_function(block: HclBlock) -> bool:
+    return any(map(_is_file_call, block.attributes.values())) or any(map(_calls_file_function, block.blocks))
+
+
+def _is_file_call(expression: Expression) -> bool:
+    kind, detail, *operands = expression
+    if kind == "call" and detail[0].startswith(("file", "templatefile")):
+        return True
+    return any(map(_is_file_call, operands))
+
+
+def _read_arguments(scope: Scope, block: HclBlock) -> Iterator[str]:
+    if block.type in ("resource", "data", "module"):
+        yield from _strings(scope, block, *LOCAL_PATH_ARGUMENTS)
+    if block.type in ("resource", "data"):
+        values = _strings(scope, block, *_AMBIGUOUS_ARGUMENTS)
+        yield from (value for value in values if value.startswith(("./", "../", CLONE)))
+
+
+def _written_arguments(scope: Scope, block: HclBlock) -> Iterator[str]:
+    yield from _strings(scope, block, "output_path")
+    if block.type == "resource" and block.labels[:1] in LOCAL_FILES:
+        yield from _strings(scope, block, "filename")
+
+
+def _strings(scope: Scope, block: HclBlock, *names: str) -> Iterator[str]:
+    values = (value for name in names if name in block.attributes for value in options(scope.attribute(block, name)))
+    return (value for value in values if isinstance(value, str))
+
+
+def _located(reads: FileReads, paths: Sequence[str]) -> set[str]:
+    absolute = map(reads.absolute, paths)
+    return {path[2:] for path in absolute if path.startswith(f"{CLONE}/")}
+
+
+def _is_written(path: str, written: set[str]) -> bool:
+    """Return whether the module writes a file, or a file in a directory. An unknown part can be any text."""
+    read = path.replace(ANY, "*")
+    files = (file.replace(ANY, "*") for file in written)
+    return any(fnmatchcase(file, read) or fnmatchcase(read, file) or file.startswith(f"{read}/") for file in files)
+
+
+def _is_tracked(tree: SourceTree, path: str) -> bool:
+    resolved = tree.resolve(path).path
+    if resolved is None or resolved in tree.entries or tree.submodules_above(resolved):
+        return True
+    return not all(map(is_hidden, tree.files(resolved)))
+
+
+def _exists(path: Path) -> bool:
+    """An untracked file is ignored, but Git also omits a directory that is empty."""
+    return path.is_file() or any(not is_hidden(name) for _, _, names in os.walk(path) for name in names)
+
+
+def _matches_gitignore(tree: SourceTree, path: str) -> bool:
+    from pathspec import GitIgnoreSpec
+
+    # The path may be a directory, which `dist/` and `dist/*` match only through its contents.
+    candidates = (path, f"{path}/*")
+    for parent in PurePosixPath("/", path, "*").parents:  # the nearest file takes precedence
+        directory = str(parent).lstrip("/")
+        text = (tree.read(posixpath.join(directory, ".gitignore")) or b"").decode(errors="replace")
+        try:
+            patterns = GitIgnoreSpec.from_lines(text.splitlines())
+        except ValueError:  # Git skips an invalid pattern, but the library rejects the file
+            continue
+        for candidate in candidates:
+            is_ignored = patterns.check_file(posixpath.relpath(f"/{candidate}", parent)).include
+            if is_ignored is not None:
+                return is_ignored
+    return False

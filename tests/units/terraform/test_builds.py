@@ -1,0 +1,55 @@
+"""The `prepare` command, and the plans of a unit that has one."""
+
+import pytest
+
+from nyl.engine.rules.permissions import Ceiling, Permission, check_change
+from nyl.units.outcomes import AwaitingApproval, Failed, Removed, Succeeded
+from tests.units.terraform.modules import LOCAL, Module
+
+pytestmark = pytest.mark.tools
+BUILT = 'resource "terraform_data" "a" { input = file("../../built") }\noutput "a" { value = file("../../built") }\n'
+
+
+@pytest.mark.parametrize("operation", [Module.apply, Module.destroy])
+def test_a_timeout_is_a_failure_without_effects(module, operation):
+    module.spec["prepare"] = "echo compiling; sleep 60"
+    module.seconds = 0.3
+    outcome = operation(module)
+    assert isinstance(outcome, Failed)
+    assert (outcome.retryable, outcome.started, outcome.detail.strip()) == (True, False, "compiling")
+    assert "`prepare` timed out" in outcome.message
+
+
+def test_a_cancelled_build_is_not_uncertain(module):
+    module.spec["prepare"] = "echo compiling; sleep 60"
+    module.context.sink = lambda _: module.cancellation.cancel()
+    outcome = module.apply()
+    assert isinstance(outcome, Failed)
+    assert not outcome.started
+
+
+def test_a_sensitive_variable_is_masked_in_the_output(module):
+    module.write(LOCAL + 'variable "pin" { sensitive = true }')
+    module.admit(TF_VAR_pin="correct-horse")
+    module.spec["prepare"] = 'echo "pin $TF_VAR_pin"; false'
+    assert module.apply().detail.strip() == module.text.strip() == "pin ***"
+
+
+def test_a_reviewed_plan_does_not_cover_a_resource_that_another_build_adds(module):
+    module.write(LOCAL + 'resource "terraform_data" "page" { for_each = fileset("../..", "*.html") }')
+    module.spec["prepare"] = "touch $$.html"
+    reviewed = module.planned()
+    ceiling = Ceiling(reviewed.digest, reviewed.resources, values=reviewed.values)
+    assert "it would also create" in check_change(module.planned(), Permission(ceiling)).text
+
+
+def test_a_digest_covers_the_inputs_and_actions_of_any_build(module):
+    module.write(LOCAL + BUILT)
+    module.spec["prepare"] = "echo $$ > built"
+    created = module.planned().digest
+    module.context.execution_key = "other"
+    assert isinstance(module.apply(created), AwaitingApproval)
+    module.context.execution_key = ""
+    assert isinstance(module.apply(created), Succeeded)
+    assert isinstance(module.apply(created), AwaitingApproval)  # now an update
+    assert isinstance(module.destroy(module.destroy("sha256:other").digest), Removed)
