@@ -15,8 +15,10 @@ from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, 
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
 from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.sources import Source
+from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.run.own_inputs import own_inputs
@@ -76,36 +78,47 @@ def _with_base_warnings(workspace: Workspace, report: Report, base: str, prepare
     base_sources = {each.environment: base if each.source == proposal else each.source for each in report.environments}
 
     @cache
-    def base_notices(environment: str) -> tuple[Diagnostic, ...]:
+    def base_version(environment: str) -> PreparedEnvironment | None:
         source = base_sources.get(environment)
         with suppress(NylError):
             if source is not None and environment in workspace.project_at(base).environments:
-                return prepare(environment, source).notices
-        return ()
-
-    def is_on_base(warning: Diagnostic) -> bool:
-        name = warning.environment or ""
-        match warning.code:
-            case Code.UNIT_MISSING:
-                return warning in _missing_unit_warnings(workspace, base)
-            case Code.SECRET_ROTATED:
-                file = SecretsFile(workspace, name, proposal)
-                return not file.current.changed_keys(file.at(base))
-            case Code.PROMOTION_NEEDED:
-                before = workspace.project_at(base).environments.get(name)
-                return before is not None and before.values == workspace.worktree.environments[name].values
-            case Code.ENVIRONMENT_UNKNOWN:
-                return name not in workspace.project_at(base).environments
-        return warning in base_notices(name)
+                return prepare(environment, source)
+        return None
 
     def marked(problem: Diagnostic) -> Diagnostic:
         with suppress(NylError):
             if problem.severity is Severity.WARNING and has_base():
-                return replace(problem, on_base=is_on_base(problem))
+                return replace(problem, on_base=_is_on_base(workspace, problem, base, base_version))
         return problem
 
     sections = tuple(replace(each, diagnostics=tuple(map(marked, each.diagnostics))) for each in report.environments)
     return replace(report, environments=sections, diagnostics=tuple(map(marked, report.diagnostics)))
+
+
+def _is_on_base(
+    workspace: Workspace, warning: Diagnostic, base: str, base_version: Callable[[str], PreparedEnvironment | None]
+) -> bool:
+    name = warning.environment or ""
+    match warning.code:
+        case Code.UNIT_MISSING:
+            return warning in _missing_unit_warnings(workspace, base)
+        case Code.SECRET_ROTATED:
+            file = SecretsFile(workspace, name, workspace.updated_merge or workspace.head)
+            return not file.current.changed_keys(file.at(base))
+        case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
+            # The file comes from the base branch, even if the units come from a promoted commit.
+            prepared = base_version(name)
+            return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
+        case Code.PROMOTION_UNUSED:
+            unused = unused_path_warnings(workspace.project_at(base), name)
+            return any(each.message == warning.message for each in unused)  # the path's line may differ
+        case Code.PROMOTION_NEEDED:
+            before = workspace.project_at(base).environments.get(name)
+            return before is not None and before.values == workspace.worktree.environments[name].values
+        case Code.ENVIRONMENT_UNKNOWN:
+            return name not in workspace.project_at(base).environments
+    prepared = base_version(name)
+    return prepared is not None and warning in prepared.notices
 
 
 def _missing_unit_warnings(workspace: Workspace, commit: str) -> list[Diagnostic]:
