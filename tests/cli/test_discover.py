@@ -279,6 +279,7 @@ def test_a_unit_is_ready_only_if_it_needs_no_edit(world: World) -> None:
         "unpinned": ('module "m" { source = "example/net/aws" }', "ready"),
         "token": ('provider "acme" { api_token = "example" }', "ready"),
         "ignored": ('output "a" { value = [file("${path.module}/keys/a.pem")] }', "disabled"),
+        "site": ('output "a" { value = fileset("../dist", "**") }', "disabled"),
         "provider": ('resource "acme_site" "a" {}', "review"),
         "script": ('resource "terraform_data" "a" {\n provisioner "local-exec" { command = "make" }\n}', "review"),
         "missing": ('module "m" { source = "../modules/missing" }', "review"),
@@ -288,7 +289,8 @@ def test_a_unit_is_ready_only_if_it_needs_no_edit(world: World) -> None:
     for directory, (text, _) in cases.items():
         world.write(f"{directory}/main.tf", f"{root(directory)}{text}\n")
     world.write("modules/net/main.tf", 'module "m" { source = "git@git.example.com:a/b.git?ref=v1" }\n')
-    world.write(".gitignore", "*.hcl\n*.pem\n").write("lock/.terraform.lock.hcl", "").write("ignored/keys/a.pem", "")
+    world.write(".gitignore", "*.hcl\n*.pem\ndist/\n")
+    world.write("lock/.terraform.lock.hcl", "").write("ignored/keys/a.pem", "")
 
     report = world.report("discover").json
 

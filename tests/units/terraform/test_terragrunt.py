@@ -241,6 +241,7 @@ def root(text: str) -> TerragruntRoot:
         ('locals { a = file("../${run_cmd("x")}") }', "live/notes", False),
         ('terraform { source = "../../modules//a" }', "modules/a/terraform.tfvars", True),
         ('inputs = { a = "${get_repo_root()}/dist" }', "dist/index.html", True),
+        ('terraform { source = "../../vendor//a" }', "vendor/a/main.tf", True),
         ('inputs = { a = "${get_repo_root()}/data" }', "data/cache", False),
         ('locals { a = file("../env.hcl") }', "live/env.hcl", False),
     ],

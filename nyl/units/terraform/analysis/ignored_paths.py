@@ -31,6 +31,7 @@ def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, wo
     if not any(runs_program(block) for _, block in blocks):
         paths |= _located(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
     written = _located(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
+    paths = {path for path in paths if ".terraform" not in path.split("/")}  # `init` writes these
     missing = (path for path in paths if not _is_written(path, written) and not _is_tracked(reads.tree, path))
     patterns = (path.replace(ANY, "*") for path in missing)
     return sorted(path for path in patterns if _exists(worktree / path) or _matches_gitignore(reads.tree, path))

@@ -42,6 +42,7 @@ def test_an_ignored_path_is_found_before_it_is_built(tmp_path, text, path):
         ARCHIVE.format("../src") + value('filesha256("a.zip")'),
         ARCHIVE.format("dist") + 'resource "local_file" "a" { filename = "./dist/${x.y.z}.json" }',
         ARCHIVE.format("../dist") + PROVISIONER,
+        value('file(".terraform/modules/a/b.zip")'),
         value('fileexists("b.zip") ? file("b.zip") : ""'),
         value('[file("../src/a.js"), file("kept.zip"), file("typo"), fileset("../src", "**"), fileset(".", "*.md")]'),
         'resource "aws_s3_object" "a" {\n key = "dist/b.zip"\n source = "../src/a.js"\n}',
