@@ -94,7 +94,7 @@ def test_status_page_shows_a_pending_rotation(world):
     world.initialise().reconcile()
     rotate(world)
     world.nyl("status", "--report", f"html:{world.tmp}/status.html", environ=NO_KEY)
-    assert "nyl reconcile -e dev --unit db --unit web --reapply" in (world.tmp / "status.html").read_text()
+    assert ROTATED in (world.tmp / "status.html").read_text()
 
 
 def test_promotion_warns_and_its_failed_release_is_repaired_by_deploying_the_rotation(world):
