@@ -4,7 +4,7 @@ A hidden marker identifies the comment, but only among those of the token's own 
 takes at most five reads and one write.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from enum import StrEnum
 from functools import cached_property
@@ -63,16 +63,8 @@ def upsert(github: GitHub, target: CommentTarget, key: str, text: str, *, create
 
     Raises NYL-COMMENT-INVALID, NYL-COMMENT-DUPLICATE or client errors.
     """
-    marked_body(key, text)  # an invalid comment fails before any request
-    return revise(github, target, key, lambda previous: text, create=create)
-
-
-def revise(
-    github: GitHub, target: CommentTarget, key: str, compose: Callable[[str], str], *, create: bool = True
-) -> Upserted:
-    """Like `upsert`, but `compose` derives the text from the existing comment, or from '' if there is none."""
+    body = marked_body(key, text)
     thread = _Thread(github, target, key)
-    body = marked_body(key, compose(thread.existing.body if thread.existing else ""))
     decision = thread.decide(body)
     if decision.outcome is CommentOutcome.UPDATED:
         assert decision.existing is not None
@@ -282,4 +274,5 @@ def _from_api(pull: "ApiPullRequest") -> PullRequest:
         base_sha=pull.base.sha,
         is_open=pull.state == "open",
         merge_sha=pull.merge_commit_sha,
+        is_opened_by_bot=bool(pull.user and pull.user.type == "Bot"),
     )

@@ -45,6 +45,8 @@ class PullRequest(Struct, frozen=True):
     is_open: bool = True
     merge_sha: str | None = None
     """The merge commit, or GitHub's test merge while the pull request is open."""
+    is_opened_by_bot: bool = False
+    """Known only for a pull request that was read from the API."""
 
     @property
     def is_fork(self) -> bool:

@@ -2,13 +2,13 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
 from tests.action.conftest import Runners
 from tests.support.actions.events import Event, merge_group, pull_request, push, workflow_dispatch
 from tests.support.actions.steps import StepsRun
-from tests.support.gfm import page
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_faults import read_only, secondary_limit
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
@@ -162,19 +162,19 @@ def test_work_that_the_base_branch_already_has_is_shown_apart(
         world.environment(name)
     world.unit("old", teardown=["true"]).unit("waits").unit("a").unit("b", dependsOn=["a"]).initialise(*names)
     world.reconcile("-e", names[0], "-e", names[1])
-    world.remove("units/old.yaml").unit("waits", script="true").commit()
+    world.remove("units/old.yaml").unit("waits", script="true").unit("b", dependsOn=["a"], script="true").commit()
     head = world.unit("a", script="true").commit(branch="change")
     server.pulls = [Pull(head_sha=head)]
     job = runner(pull_request(head, head=head), world.clone("job", "--branch=change", "--depth=2"), api=server.address)
     job.run_action(token=TOKEN, environment=" ".join(names))
     own, pending = server.comments[0].body.split("### Already pending on `main`")
-    assert "### In each of `staging`, `production`: 1 to execute, 1 to run later" in own
+    assert "### In each of `staging`, `production`: 1 to execute\n" in own
     assert "`scripts/a.sh` changed" in own
     assert "**1 unit leaves** `staging`, `production`" in pending
-    assert re.findall(r"^\| `(\w+)` \| Command", pending, re.MULTILINE) == ["waits"]
+    assert re.findall(r"^\| `(\w+)` \| Command", pending, re.MULTILINE) == ["waits", "b"]
 
 
-def test_a_manual_run_updates_the_waiting_result_of_an_earlier_merge(
+def test_a_manual_run_after_a_direct_push_reports_to_the_last_merge(
     plans: Plans, server: GitHubServer, world: World
 ) -> None:
     merged = world.unit("a", approval="manual").write(".github/workflows/nyl-approve.yml", "").commit()
@@ -184,8 +184,12 @@ def test_a_manual_run_updates_the_waiting_result_of_an_earlier_merge(
     assert "--approve" not in server.comments[0].body
     server.review("alice", "dev")
     later = world.write("README.md", "Text").commit()
-    plans.on(workflow_dispatch(later), command="reconcile", comment="always", approve="a")
-    assert ["## Reconcile of `dev`: 1 executed" in comment.body for comment in server.comments] == [True]
+    plans.on(replace(workflow_dispatch(later), run_id=2), command="reconcile", comment="always", approve="a")
+    assert headlines(server) == ["## Reconcile of `dev`: 1 awaiting approval", "## Reconcile of `dev`: 1 executed"]
+
+
+def headlines(server: GitHubServer) -> list[str]:
+    return [comment.body.split("\n")[1] for comment in server.comments]
 
 
 def test_each_pull_request_of_a_push_is_compared_with_its_own_plan_and_gets_the_result(
@@ -212,28 +216,15 @@ def test_each_pull_request_of_a_push_is_compared_with_its_own_plan_and_gets_the_
     assert commented() == [(1, "> [!WARNING]")]
     plans.on(push(second, earlier=[first]), command="reconcile", comment="always")
     assert [each.number for each in server.comments if "`dev`: 1 executed" in each.body] == [2, 1]
-    plans.on(workflow_dispatch(second), command="reconcile", comment="always")
-    assert commented() == [(number, "## Reconcile of `dev`: no changes") for number in (2, 1)]
+    plans.on(replace(workflow_dispatch(second), run_id=2), command="reconcile", comment="always")
+    assert commented()[2:] == [(2, "## Reconcile of `dev`: no changes")]
     plans.on(push(second, "refs/heads/release", [first]), comment="always", comment_key="release")
     assert 1 not in dict(commented())
 
 
-def test_a_result_keeps_a_failed_scripts_output_until_the_unit_runs_again(
-    plans: Plans, server: GitHubServer, world: World
-) -> None:
-    merged = world.unit("a", script=f"cat '{world.tmp}/output'; exit 1").commit()
-    server.pulls = [Pull(merge_sha=merged, state="closed")]
-
-    def result(output: str, **inputs: str) -> str:
-        (world.tmp / "output").write_text(f"{output}\n```\n@everyone\nlast line\n")
-        plans.on(push(merged), command="reconcile", comment="always", **inputs)
-        [comment] = server.comments
-        return comment.body
-
-    assert result("disk full").count("disk full") == 1
-    assert result("not run").count("disk full") == 1
-    assert result("not run", args="--source=unknown").count("disk full") == 1
-    assert not page(server.comments[0].body.split("\n", 1)[1].rpartition("<!--")[0]).live
-    world.nyl("recover", "-e", "dev", "--unit", "a", "--retry", "--reason", "Freed space")
-    retried = result("no quota")
-    assert (retried.count("disk full"), retried.count("no quota")) == (0, 1)
+def test_each_attempt_posts_its_own_result(runner: Runners, server: GitHubServer, sha: str) -> None:
+    server.pulls = [Pull(merge_sha=sha, state="closed")]
+    for attempt in (1, 2):
+        job = runner(push(sha), api=server.address, attempt=attempt)
+        job.run_action(token=TOKEN, command="reconcile", environment="dev", comment="always", comment_key="k" * 200)
+    assert headlines(server) == ["## Reconcile of `dev`: 1 executed", "## Reconcile of `dev`: no changes"]

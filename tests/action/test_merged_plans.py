@@ -1,13 +1,16 @@
 """Which plan comments cover a destruction after the merge."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 import pytest
 
 from nyl.cli.action.review import Destruction, MergedPlans
 from nyl.cli.comment import postable
 from nyl.core.clock import SystemClock
+from nyl.core.structs import replace
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.workspace import Workspace
@@ -22,6 +25,8 @@ from tests.support.servers.github_server import TOKEN, GitHubServer, serve_githu
 from tests.support.worlds.world import World
 
 REPLACE = (ResourceChange("disk.a", ResourceAction.REPLACE),)
+DB = UnitReport("db", "OpenTofu", Action.EXECUTE, resources=REPLACE, resource_values={"disk.a": {"/zone": "b"}})
+BOT = "renovate[bot]"
 
 
 @dataclass
@@ -37,17 +42,17 @@ class Branch:
         root = self.world.clone(f"job-{len(self.server.requests)}", *clone) if clone else self.world.root
         return Workspace.open(root, self.world.environ, SystemClock(), lambda event: None)
 
-    def plan(self, head: str, project: str = "") -> str:
-        unit = UnitReport("db", "OpenTofu", Action.EXECUTE, resources=REPLACE, resource_values=_values("b"))
+    def plan(self, head: str, project: str = "", unit: UnitReport = DB) -> str:
         section = EnvironmentReport("dev", (unit,), project=project or project_digest(self.workspace()))
         return comment_text(Report(ReportKind.PLAN, (section,)), MarkdownContext(head))
 
-    def merge(self, *rebased: str) -> Pull:
+    def merge(self, *rebased: str, unit: UnitReport = DB, **fields: Any) -> Pull:
         """Squash the working tree into a pull request whose comment shows the replacement."""
         number = len(self.server.pulls) + 1
-        request = Pull(number, str(number) * 40, state="closed", merge_sha=self.world.commit(), rebased=rebased)
+        merged = self.world.commit()
+        request = Pull(number, str(number) * 40, state="closed", merge_sha=merged, rebased=rebased, **fields)
         self.server.pulls.append(request)
-        self.server.comment(self.plan(request.head_sha), number=number)
+        self.server.comment(self.plan(request.head_sha, unit=unit), number=number)
         return request
 
     def covering(self, zone: str = "b") -> list[int]:
@@ -55,13 +60,9 @@ class Branch:
         workspace = self.workspace("--depth=1", "--no-local")
         self.server.requests.append("GET /checkout")
         plans = MergedPlans(workspace, "dev", self.github, REPOSITORY)
-        targets = replacement_targets(REPLACE, _values(zone))
-        wanted = Destruction(ShownUnit(resources=REPLACE), frozenset({"db"}), targets=targets)
+        targets = replacement_targets(REPLACE, {"disk.a": {"/zone": zone}})
+        wanted = Destruction(ShownUnit(resources=REPLACE), frozenset({"db"}), targets=targets, kind="OpenTofu")
         return [number for number, *_ in plans.shown({"db": wanted})]
-
-
-def _values(zone: str) -> dict[str, dict[str, str]]:
-    return {REPLACE[0].address: {"/zone": zone}}
 
 
 @pytest.fixture
@@ -99,6 +100,46 @@ def test_a_comment_stops_counting_when_its_change_is_reverted(branch: Branch, wo
     world.write("values", "zone a\n\nsize 2\n").commit()
     world.write("values", "zone b\n\nsize 2\n").commit()
     assert branch.covering() == []
+
+
+@pytest.mark.parametrize(("origin", "reason"), [("on_base", "already pending"), ("is_uncompared", "not be compared")])
+def test_a_comment_counts_only_for_its_own_changes(branch: Branch, capfd, origin: str, reason: str) -> None:
+    branch.merge(unit=replace(DB, **{origin: True}))
+    assert branch.covering() == []
+    assert re.search(f"#1 does not count for db: .*{reason}", capfd.readouterr().out)
+
+
+@pytest.mark.parametrize(("origin", "covering"), [("on_base", [1]), ("is_uncompared", [])])
+def test_a_comment_outlasts_an_edit_that_does_not_affect_the_unit(
+    branch: Branch, world: World, origin: str, covering: list[int]
+) -> None:
+    world.write("values", "zone b\n\nsize 2\n")
+    branch.merge()
+    world.write("values", "zone b\n\nsize 3\n")
+    branch.merge(unit=replace(DB, **{origin: True}))
+    assert branch.covering() == covering
+
+
+def test_a_bots_comment_covers_no_loss_of_data(branch: Branch, capfd) -> None:
+    request = branch.merge(author=BOT, merged_by=BOT)
+    assert branch.covering() == []
+    assert "#1 does not count for db: a bot opened and merged" in capfd.readouterr().out
+    request.merged_by = "mona"
+    assert branch.covering() == [1]
+
+
+@pytest.mark.parametrize(
+    ("kind", "shown", "is_kept"),
+    [
+        ("OpenTofu", ShownUnit(resources=REPLACE), False),
+        ("Terraform", ShownUnit(resources=(ResourceChange("terraform_data.a", ResourceAction.DELETE),)), False),
+        ("Terraform", ShownUnit(resources=(ResourceChange("terraform_data.a", ResourceAction.REPLACE),)), True),
+        ("Publication", ShownUnit(resources=(ResourceChange("Job/migrate", ResourceAction.DELETE),)), True),
+        ("Command", ShownUnit(Action.TEARDOWN.value), False),
+    ],
+)
+def test_only_routine_changes_need_no_person(kind: str, shown: ShownUnit, is_kept: bool) -> None:
+    assert Destruction(shown, frozenset(), kind=kind).routine(shown) == (shown if is_kept else ShownUnit())
 
 
 def test_only_the_tokens_comment_for_the_final_head_and_this_project_counts(branch: Branch, world: World) -> None:

@@ -425,7 +425,7 @@ def record_destructions(world: World, states: StateServer, fixture: Path) -> Non
 
 
 def record_result_comment(world: World, fixture: Path) -> None:
-    """Merge a unit that fails in `commented`, and keep the comment whose record contains the unit's output."""
+    """Merge a unit that fails in `commented`, and keep the comment with the unit's output."""
     labels = declare_environment(world, "commented")
     world.unit("broken", labels=labels, script="echo The quota is exhausted >&2; exit 1").initialise("commented")
     merged = world.git("rev-parse", "HEAD")

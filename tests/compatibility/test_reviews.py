@@ -57,15 +57,16 @@ def test_a_plan_comment_allows_its_destruction(world: World, release: str, envir
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", since("0.3.0"))
-def test_a_result_comment_keeps_the_output_of_a_unit_that_is_still_failed(world: World, release: str) -> None:
+def test_a_result_comment_is_kept_next_to_that_of_a_later_run(world: World, release: str) -> None:
     merged = world.git("rev-parse", "HEAD")
+    released = (FIXTURE / release / "result-comment.md").read_text()
 
     with serve_github() as github:
         github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
-        comment = github.comment((FIXTURE / release / "result-comment.md").read_text())
+        github.comment(released)
         api = {"GITHUB_API_URL": github.address}
         runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api, is_warm=True)
         runner.run_action(token=TOKEN, command="reconcile", environment="commented", comment="always")
 
-    assert (github.comments, world.ran()) == ([comment], [])
-    assert "The quota is exhausted" in comment.body.partition("error in an earlier run")[2]
+    earlier, later = github.comments
+    assert (earlier.body, "1 failed" in later.body, world.ran()) == (released, True, [])

@@ -314,7 +314,18 @@ def comment_key(inputs: ActionInputs) -> str:
         return inputs.comment_key
     folder = [] if inputs.working_directory == "." else [inputs.working_directory]
     selection = [inputs.path] if inputs.path else [*inputs.environments, *inputs.selectors, *inputs.groups]
-    key = " ".join([inputs.operation.value, *selection, *folder])
+    return _shortened(" ".join([inputs.operation.value, *selection, *folder]))
+
+
+def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
+    """Return the key of a step's comment. A result has one per run and attempt, so that no later run replaces it."""
+    key = comment_key(inputs)
+    if inputs.operation not in (Operation.RECONCILE, Operation.TEARDOWN):
+        return key
+    return f"{_shortened(key)} {environ.get('GITHUB_RUN_ID', '')}.{environ.get('GITHUB_RUN_ATTEMPT', '')}"
+
+
+def _shortened(key: str) -> str:
     return key if len(key) <= _LONGEST_KEY else f"{key[:_LONGEST_KEY]}#{_digest(key)}"
 
 

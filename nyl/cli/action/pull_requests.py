@@ -1,22 +1,23 @@
 """Find the pull requests that a step reports to."""
 
-from collections.abc import Iterator
 from functools import partial
 
 from nyl.cli.action.session import open_workspace
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.cli.streams import write_out
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.github.actions import workflow_command
 from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere, comment_target
-from nyl.github.comments import commit_pull_requests, has_marker, own_comments
-from nyl.github.context import ActionsContext
-from nyl.report.markdown.result_record import read_result
+from nyl.github.comments import commit_pull_requests
+from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
 
 
 def step_targets(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget] | Nowhere:
     """Return the event's pull requests, newest first. A merge queue lands several in one push. Raises client errors."""
+    if context.event == WORKFLOW_DISPATCH:
+        return _last_merged(github, context, process)
     last = comment_target(context, partial(commit_pull_requests, github))
     earlier = _merged_earlier(github, context, process)
     if isinstance(last, Nowhere):
@@ -24,24 +25,15 @@ def step_targets(github: GitHub, context: ActionsContext, process: Surroundings)
     return [last, *earlier]
 
 
-def outdated_results(
-    github: GitHub, context: ActionsContext, key: str, process: Surroundings
-) -> Iterator[CommentTarget]:
-    """Yield the pull requests whose result a manual run replaces. Raises client and remote errors.
-
-    These results describe the run's commit, or report waiting units. The branch may have moved since a unit began to
-    wait, so they can be on any recently merged pull request.
-    """
+def _last_merged(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget] | Nowhere:
+    """Return the pull request of a manual run's commit or, after a direct push, the one that was merged last."""
+    own = comment_target(replace(context, event=PUSH), partial(commit_pull_requests, github))
+    if isinstance(own, CommentTarget):
+        return [own]
     from nyl.cli.action.review import merged_requests
 
-    for request in merged_requests(open_workspace(process), github, context.repository):
-        target = CommentTarget(request.repository, request.number)
-        body = next((each.body for each in own_comments(github, target) if has_marker(each.body, key)), "")
-        result = read_result(body)
-        if result.waits or result.commit == context.sha:
-            yield target
-        elif result.is_clean and request.merge_sha != context.sha:
-            return  # nothing waited after that merge
+    request = next(merged_requests(open_workspace(process), github, context.repository), None)
+    return own if request is None else [CommentTarget(request.repository, request.number)]
 
 
 def _merged_earlier(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget]:

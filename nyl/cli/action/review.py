@@ -1,8 +1,11 @@
 """Limit a reconcile to the destructive changes that a person has seen (the `require-review` input).
 
-The changes come from the plan comments of merged pull requests. A comment counts for a unit until that unit runs, or
-until a later commit overwrites the pull request's change. A pull request that overwrites another one was planned on top
-of it, so its own comment shows any change that remains.
+The changes come from the plan comments of merged pull requests. A comment counts for a unit that its pull request
+changes, until that unit runs or a later commit overwrites the change. A pull request that overwrites another one was
+planned on top of it, so its own comment either shows the change that remains, or lists the unit as already pending. In
+that case it did not affect the unit, and the earlier comment still counts.
+
+If only bots handled a pull request, no person has read its comment, which then permits no loss of data.
 
 A failed lookup only produces a warning. It covers no change, so the affected units wait.
 """
@@ -11,7 +14,7 @@ import dataclasses
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cache, partial
-from itertools import islice, takewhile
+from itertools import islice, product, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +35,7 @@ from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.remotes import own_remote
 from nyl.engine.prepare.states import States, environment_named
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.lost_resources import lost_resources
 from nyl.engine.rules.permissions import guarded
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.git.history import deepening
@@ -41,8 +45,10 @@ from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, checked_repository
 from nyl.github.comments import commit_pull_requests, own_comments
 from nyl.github.context import ActionsContext, PullRequest
+from nyl.github.merges import is_unattended
 from nyl.github.reviews import is_reviewed, review_history
-from nyl.report.markdown.plan_record import Replacements, read_shown, replacement_targets
+from nyl.project.units import TERRAFORM_KINDS
+from nyl.report.markdown.plan_record import Replacements, ShownEnvironment, read_shown, replacement_targets
 from nyl.report.markdown.workflow_approvals import approval_digest
 from nyl.report.terminal import one_line
 from nyl.state.model.commit_message import SOURCE_COMMIT
@@ -51,7 +57,7 @@ from nyl.state.store import StateStore
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 _MAX_COMMITS = 50
-"""Each commit costs an API request. An older change that is still pending appears in newer plan comments too."""
+"""Each commit costs an API request. An older change that is still pending waits for its digest."""
 _MAX_TRANSITIONS = 500
 _RAN = (Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.REMOVED, Result.RELEASED)
 _FILE = re.compile(rb"^diff --git ", re.MULTILINE)
@@ -93,6 +99,7 @@ class Destruction(Struct, frozen=True):
     inputs: frozenset[str] = frozenset()
     """The digests that identify the unit's inputs in the plan."""
     targets: Mapping[str, str] = {}
+    kind: str = ""
 
     def matching(self, shown: ShownUnit, replacements: Replacements) -> ShownUnit:
         """Drop the displayed replacements that would have created something else."""
@@ -101,6 +108,13 @@ class Destruction(Struct, frozen=True):
         same = {address for address, _ in replacements.targets.items() & self.targets.items()}
         kept = (each for each in shown.resources if each.action is not ResourceAction.REPLACE or each.address in same)
         return replace(shown, resources=tuple(kept))
+
+    def routine(self, shown: ShownUnit) -> ShownUnit:
+        """Drop a displayed teardown, and the changes that `--no-destroy` would stop."""
+        if shown.action == Action.TEARDOWN:
+            return ShownUnit()
+        lost = lost_resources(shown.resources) if self.kind in TERRAFORM_KINDS else ()
+        return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
 
 def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> ActionInputs:
@@ -152,9 +166,15 @@ class MergedPlans:
         self._github = github
         self._repository = checked_repository(repository)
         self._requests = cache(partial(commit_pull_requests, github, self._repository))
+        self._sections = cache(self._read_sections)
+        self._is_unattended = cache(partial(is_unattended, github))
+        self._is_overwritten = cache(partial(is_overwritten, workspace.repository))
 
     def shown(self, wanted: Mapping[str, Destruction]) -> Iterator[tuple[int, str, ShownUnit]]:
-        """Yield a pull request's number, a unit and its displayed changes, newest first, until all are covered."""
+        """Yield a pull request's number, a unit and its displayed changes, newest first, until all are covered.
+
+        Logs why a comment does not count for a unit that it lists.
+        """
         source = self._environment.source
         if source.promotion_path:
             return  # a pull request's plan does not describe the version that a later promotion deploys
@@ -171,41 +191,70 @@ class MergedPlans:
             if not units:
                 return
             for request in _merging(self._requests(commit), commit, self._repository):
-                found = [
-                    (unit, matching)
-                    for unit, shown, replacements in self._displayed(request)
-                    if unit in units and (matching := wanted[unit].matching(shown, replacements)) != ShownUnit()
-                ]
-                if found and not self._is_overwritten(request, ids, index):
-                    for unit, shown in found:
-                        seen[unit] |= shown
-                        yield request.number, unit, shown
+                for unit, section in product(units, self._sections(request)):
+                    shown = self._reviewed(request, section, unit, wanted[unit])
+                    if shown == ShownUnit():
+                        continue
+                    if self._is_outdated(request, unit, ids, index):
+                        _log_rejection(request, unit, "a later commit changed the same lines")
+                        continue
+                    seen[unit] |= shown
+                    yield request.number, unit, shown
 
-    def _displayed(self, request: PullRequest) -> Iterator[tuple[str, ShownUnit, Replacements]]:
+    def _read_sections(self, request: PullRequest) -> list[ShownEnvironment]:
+        """Return the environment's part of each comment about the pull request's final head."""
+        sections = []
         for comment in own_comments(self._github, CommentTarget(self._repository, request.number)):
             record = read_shown(comment.body or "")
             if record is not None and record.head == request.head_sha:
                 section = record.environments.get(self._environment.name)
                 if section is not None and section.project == project_digest(self._workspace):
-                    for unit, shown in section.units.items():
-                        yield unit, shown, section.replacements.get(unit, Replacements())
+                    sections.append(section)
+        return sections
 
-    def _is_overwritten(self, request: PullRequest, commits: Sequence[str], index: int) -> bool:
-        later = commits[:index]
+    def _reviewed(self, request: PullRequest, section: ShownEnvironment, unit: str, wanted: Destruction) -> ShownUnit:
+        """Return a unit's displayed changes that the merge approved."""
+        if unit in section.pending:
+            _log_rejection(request, unit, "its changes were already pending on the base branch")
+        if unit in section.uncompared:
+            _log_rejection(request, unit, "the unit could not be compared with the base branch")
+        displayed = section.units.get(unit, ShownUnit())
+        shown = wanted.matching(displayed, section.replacements.get(unit, Replacements()))
+        if shown != displayed:
+            _log_rejection(request, unit, "it showed a replacement with other values")
+        routine = wanted.routine(shown)
+        if routine != shown and self._is_unattended(request):
+            _log_rejection(request, unit, "a bot opened and merged the pull request, and no person approved it")
+            return routine
+        return shown
+
+    def _is_outdated(self, request: PullRequest, unit: str, commits: Sequence[str], index: int) -> bool:
+        """Return whether a later commit that may affect the unit overwrote part of the pull request's change."""
+        later = tuple(commit for commit in commits[:index] if not self._lists_as_pending(commit, unit))
         earlier = commits[index + 1 :]
         if not later or not earlier:
             return False
         rebased = list(takewhile(lambda commit: request in self._requests(commit), earlier[:-1]))
-        return is_overwritten(self._workspace.repository, earlier[len(rebased)], commits[index], later)
+        return self._is_overwritten(earlier[len(rebased)], commits[index], later)
+
+    def _lists_as_pending(self, commit: str, unit: str) -> bool:
+        """Return whether a commit's pull request lists the unit as already pending, and so does not change it."""
+        merged = _merged(self._requests(commit), self._repository)
+        return any(unit in section.pending for request in merged for section in self._sections(request))
+
+
+def _log_rejection(request: PullRequest, unit: str, reason: str) -> None:
+    write_out(f"The plan comment of #{request.number} does not count for {one_line(unit)}: {reason}.\n")
+
+
+def _merged(requests: Sequence[PullRequest], repository: str) -> list[PullRequest]:
+    """A commit's pull requests can include open ones, and those of other repositories in its fork network."""
+    return [request for request in requests if not request.is_open and request.repository.lower() == repository.lower()]
 
 
 def _merging(requests: Sequence[PullRequest], commit: str, repository: str) -> list[PullRequest]:
     """GitHub reports the merge commit, the squashed commit or the last rebased commit as `merge_sha`."""
-    return [
-        request
-        for request in requests
-        if not request.is_open and request.merge_sha == commit and request.repository.lower() == repository.lower()
-    ]
+    return [request for request in _merged(requests, repository) if request.merge_sha == commit]
 
 
 def _with_digests(inputs: ActionInputs, planned: _Planned) -> tuple[ActionInputs, dict[str, ShownUnit]]:
@@ -257,7 +306,8 @@ def _destructions(planned: _Planned) -> Iterator[tuple[str, Destruction]]:
         if changes != ShownUnit():
             inputs = frozenset(filter(None, map(entry.get, ("executionKey", "inputsDigest", "ownInputsDigest"))))
             targets = replacement_targets(changes.resources, entry.get("resourceValues"))
-            yield unit, Destruction(changes, frozenset({unit, entry.get("movedFrom", unit)}), inputs, targets)
+            names = frozenset({unit, entry.get("movedFrom", unit)})
+            yield unit, Destruction(changes, names, inputs, targets, entry.get("kind", ""))
 
 
 def _has_reviewer(inputs: ActionInputs, process: Surroundings) -> bool:

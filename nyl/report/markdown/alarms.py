@@ -72,10 +72,11 @@ def destroyed_block(sections: Sequence[EnvironmentReport], *, qualified: bool) -
     omitted = 0
     for section in sections:
         for unit in section.units:
-            if not unit.destroyed:
+            destroyed = [change for change in unit.destroyed if change.is_destructive]
+            if not destroyed:
                 continue
             name = _address(section.environment, unit, qualified)
-            bullets = [f"\n> - {name}: {_completed(change)}" for change in unit.destroyed]
+            bullets = [f"\n> - {name}: {_completed(change)}" for change in destroyed]
             more = len(bullets[_SHORT_FORM:])
             full += bullets
             short_forms.append("".join(bullets[:_SHORT_FORM]) + _and_more(more))
@@ -126,10 +127,25 @@ def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, de
         return None
     text = f"> [!CAUTION]\n> **Already pending on {base}**"
     if deploys:
-        text += ", and included in the run after the merge"
+        text += ", and not approved by merging this pull request"
     text += "\n>"
     for label, names in names_by_label.items():
         text += f"\n> - {label} {enumerated(names, _MAX_PENDING)}"
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
+def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+    """Return an alert that names the teardowns and destructions that the branch `base` may already have, if any."""
+    names = [
+        _address(outcome.section.environment, unit, qualified)
+        for outcome in outcomes
+        for unit in _changed_or_leaving(outcome)
+        if unit.is_uncompared and (unit.verdict is Action.TEARDOWN or _destructions(unit))
+    ]
+    if not names:
+        return None
+    text = f"> [!IMPORTANT]\n> nyl could not compare {enumerated(names, _MAX_PENDING)} with {base}, "
+    text += "so merging this pull request does not approve their teardowns or destructions."
     return Block.title(Rank.LEAVING, text, Part.WARNINGS)
 
 

@@ -14,7 +14,7 @@ from nyl.core.text import counted, enumerated
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.results import EnvironmentReport, Finding, Report, ReportKind, Result, UnitReport
 from nyl.report.graphs import Mark, mermaid_text
-from nyl.report.markdown.alarms import alarms_block, destroyed_block, pending_block, policy_block
+from nyl.report.markdown.alarms import alarms_block, destroyed_block, pending_block, policy_block, uncompared_block
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, fit_report, fit_with_notice, joined, linked
 from nyl.report.markdown.details import (
     approval_block,
@@ -150,6 +150,8 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
     yield from _alerts(groups, report.kind, is_one=is_one)
     yield destroyed_block(report.environments, qualified=qualified)
     yield pending_block(pending, _base(context), qualified=qualified, deploys=not report.is_plan_only)
+    if not report.is_plan_only:
+        yield uncompared_block(outcomes, _base(context), qualified=qualified)
     yield policy_block([Outcome(section) for section in report.environments], qualified=qualified)
     if changes := policy_changes_text(report):
         yield Block.title(Rank.ALARMS, f"> [!IMPORTANT]\n> {prose(changes)}", Part.WARNINGS)
@@ -293,7 +295,7 @@ def _section(
 def _pending_section(
     groups: Sequence[Sequence[Outcome]], report: Report, context: MarkdownContext, *, is_one: bool
 ) -> Iterator[Block | None]:
-    effect = "but the run after its merge includes them"
+    effect = "and merging it does not approve them. The next run applies those that need no approval"
     if report.is_plan_only:
         effect = "and nyl does not apply them"
     heading = f"### Already pending on {_base(context)}"

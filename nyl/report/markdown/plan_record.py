@@ -3,8 +3,8 @@
 The plan record lists a plan's changes, so that a later plan can be compared with it. The comparison only informs
 reviewers.
 
-The shown record lists the destructive changes that the comment displays, and limits what runs. After the merge, the
-Action passes it to `nyl reconcile --shown`.
+The shown record lists the pull request's own destructive changes that the comment displays, and limits what runs. After
+the merge, the Action passes it to `nyl reconcile --shown`.
 """
 
 import hashlib
@@ -17,7 +17,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.canonical import digest
-from nyl.engine.model.results import Action, Report, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.escape import clipped, code, table
 from nyl.report.markdown.records import decode_record, encode_record, last_line
@@ -66,6 +66,10 @@ class ShownEnvironment(Struct, frozen=True):
     project: str | None
     units: dict[str, ShownUnit]
     replacements: dict[str, Replacements] = {}
+    pending: tuple[str, ...] = ()
+    """The units whose displayed changes the base branch already has. They are not in `units`."""
+    uncompared: tuple[str, ...] = ()
+    """The units that could not be compared with the base branch. They are not in `units` either."""
 
 
 class ShownRecord(Struct, frozen=True):
@@ -148,11 +152,7 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
     """Return the text that ends the comment, or '' if it displays no destructive change."""
     sections = {section.environment: section for section in report.environments}
-    environments: dict[str, ShownEnvironment] = {}
-    for environment, units in _merged(displayed).items():
-        section = sections[environment]
-        replacements = {row.unit: Replacements.of(row) for row in section.units if row.unit in units}
-        environments[environment] = ShownEnvironment(section.project, units, replacements)
+    environments = {name: _shown_environment(sections[name], units) for name, units in _merged(displayed).items()}
     if not environments:
         return ""
     return f"\n\n<!-- nyl:shown v1 {encode_record(ShownRecord(head, environments))} -->"
@@ -169,6 +169,19 @@ def read_shown(comment: str) -> ShownRecord | None:
 def without_shown(comment: str) -> str:
     """Remove a comment's record."""
     return _SHOWN_LINE.sub("", comment)
+
+
+def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, ShownUnit]) -> ShownEnvironment:
+    """A merge approves the pull request's own changes, not those that an earlier merge left waiting."""
+    rows = [row for row in section.units if row.unit in displayed]
+    own = [row for row in rows if not (row.on_base or row.is_uncompared)]
+    return ShownEnvironment(
+        section.project,
+        units={row.unit: displayed[row.unit] for row in own},
+        replacements={row.unit: Replacements.of(row) for row in own},
+        pending=tuple(row.unit for row in rows if row.on_base),
+        uncompared=tuple(row.unit for row in rows if row.is_uncompared),
+    )
 
 
 def _difference_rows(environment: str, before: Changes | None, after: Changes) -> Iterator[list[str]]:

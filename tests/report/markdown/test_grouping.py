@@ -106,7 +106,16 @@ def test_work_that_is_pending_on_the_base_has_its_own_section() -> None:
     assert own.startswith("## Plan of `prod`: no changes; already pending on `main`: 1 to execute, 1 to tear down\n")
     assert "> - Teardown of `old`\n> - Destructions in `db`\n" in own
     assert ("**1 unit leaves** `prod`" in pending, "disk.db0" in pending) == (True, True)
-    assert len(recorded(text)["prod"]) == 1
+    assert "**Already pending on `main`**, and not approved by merging this pull request" in own
+    record = read_shown(text).environments["prod"]
+    assert (record.units, set(record.pending)) == ({}, {"db", "old"})
+
+
+def test_a_merge_does_not_approve_a_unit_that_could_not_be_compared() -> None:
+    text = comment(prod=[deleting(is_uncompared=True), deleting(name="cache"), unit("a", is_uncompared=True)])
+    assert "nyl could not compare `db` with `main`, so merging this pull request does not approve" in text
+    record = read_shown(text).environments["prod"]
+    assert (list(record.units), record.uncompared) == (["cache"], ("db",))
 
 
 @pytest.mark.parametrize(("count", "padding"), [(150, 900), (2000, 0)])
@@ -122,7 +131,8 @@ def test_a_long_plan_fills_the_comment_and_the_record_lists_what_is_displayed(
     assert "size = 1\n```" in text
     alert, _, plan = text.partition("(shortened)")
     in_alert, in_plan = (set(re.findall(r"(disk\.\w+)`? will be", part)) for part in (alert, plan))
-    assert recorded(text) == {"dev": in_alert | in_plan, "staging": in_alert | in_plan, "prod": in_alert}
+    displayed = {"dev": in_alert | in_plan, "staging": in_alert | in_plan, "prod": in_alert}
+    assert recorded(text) == ({name: set() for name in displayed} if on_base else displayed)
     page(without_shown(text))
 
 

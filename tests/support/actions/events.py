@@ -18,6 +18,7 @@ class Event:
     head_ref: str = ""
     base_ref: str = ""
     repository: str = REPOSITORY
+    run_id: int = 4711
 
     def context(self, server: str, api: str) -> dict[str, Any]:
         """Return the part of the `github` context that GitHub sends to a runner, given the URLs of GitHub."""
@@ -33,7 +34,7 @@ class Event:
             "repository_owner": self.repository.partition("/")[0],
             "actor": "octocat",
             "actor_id": "583231",
-            "run_id": "4711",
+            "run_id": str(self.run_id),
             "run_attempt": "1",
             "server_url": server,
             "api_url": api,

@@ -1,9 +1,10 @@
 """A project on a simulated GitHub, whose generated workflows run from start to end with their gates and secrets."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import sha256
+from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -43,6 +44,7 @@ class Hosting:
         self.api.pulls = []
         self.workspace = self.world.root
         """The checkout of the last job."""
+        self._run_ids = count(1)
 
     def propose(self, into: str = "main") -> bool:
         """Commit the working tree, open a pull request and plan it. Return whether the run passed."""
@@ -90,6 +92,7 @@ class Hosting:
         return self.jobs[-1].text
 
     def _workflow_run(self, event: Event) -> WorkflowRun:
+        event = replace(event, run_id=next(self._run_ids))
         runner = partial(self._runner, event, Path(mkdtemp(prefix="artifacts-", dir=self.world.tmp)))
         first = runner()
         workflows = first.workspace / ".github/workflows"

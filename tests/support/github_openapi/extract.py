@@ -21,6 +21,7 @@ OPERATIONS = (
     ("/repos/{owner}/{repo}/issues/comments/{comment_id}", "patch"),
     ("/repos/{owner}/{repo}/issues/comments/{comment_id}", "delete"),
     ("/repos/{owner}/{repo}/pulls/{pull_number}", "get"),
+    ("/repos/{owner}/{repo}/pulls/{pull_number}/reviews", "get"),
     ("/repos/{owner}/{repo}/commits/{commit_sha}/pulls", "get"),
     ("/repos/{owner}/{repo}/actions/runs/{run_id}/approvals", "get"),
     ("/repos/{owner}/{repo}/issues", "get"),

@@ -46,6 +46,10 @@ class Pull:
     merge_sha: str = "c" * 40
     rebased: tuple[str, ...] = ()
     """The commits of a rebase merge that precede `merge_sha`."""
+    author: str = "octocat"
+    merged_by: str | None = "octocat"
+    reviews: tuple[tuple[str, str], ...] = ()
+    """Each review's author and state, oldest first."""
 
 
 @cache
@@ -103,7 +107,26 @@ def pull_body(pull: Pull) -> dict[str, Any]:
     reported["base"]["ref"] = "main"
     reported["head"]["sha"] = pull.head_sha
     reported["head"]["repo"]["full_name"] = pull.head_repository
+    reported["user"] = user_body(pull.author)
+    reported["merged_by"] = user_body(pull.merged_by) if pull.merged_by else None
     return reported
+
+
+def review_body(pull: Pull, author: str, state: str) -> dict[str, Any]:
+    """A pull request's review as the API returns it."""
+    url = f"https://github.com/{REPOSITORY}/pull/{pull.number}"
+    return {
+        "id": 1,
+        "node_id": "R1",
+        "user": user_body(author),
+        "body": "",
+        "state": state,
+        "commit_id": pull.head_sha,
+        "html_url": url,
+        "pull_request_url": url,
+        "author_association": "MEMBER",
+        "_links": {"html": {"href": url}, "pull_request": {"href": url}},
+    }
 
 
 def user_body(login: str) -> dict[str, Any]:

@@ -31,6 +31,7 @@ from tests.support.servers.github_bodies import (
     description,
     issue_body,
     pull_body,
+    review_body,
     user_body,
 )
 from tests.support.servers.github_faults import Fault, bad_credentials, missing
@@ -47,6 +48,7 @@ _ROUTES = Map(
         Rule("/repos/<owner>/<repo>/issues/comments/<int:id>", methods=["PATCH"], endpoint="update_comment"),
         Rule("/repos/<owner>/<repo>/issues/comments/<int:id>", methods=["DELETE"], endpoint="delete_comment"),
         Rule("/repos/<owner>/<repo>/pulls/<int:number>", methods=["GET"], endpoint="get_pull"),
+        Rule("/repos/<owner>/<repo>/pulls/<int:number>/reviews", methods=["GET"], endpoint="list_pull_reviews"),
         Rule("/repos/<owner>/<repo>/commits/<sha>/pulls", methods=["GET"], endpoint="list_pulls"),
         Rule("/repos/<owner>/<repo>/actions/runs/<int:run>/approvals", methods=["GET"], endpoint="list_reviews"),
         Rule("/repos/<owner>/<repo>/issues", methods=["GET"], endpoint="list_issues"),
@@ -207,6 +209,10 @@ class GitHubServer:
     def _get_pull(self, request: Request, owner: str, repo: str, number: int) -> Response:
         found = next((each for each in self.pulls if each.number == number), None)
         return _json(pull_body(found)) if found else _rejection(missing())
+
+    def _list_pull_reviews(self, request: Request, owner: str, repo: str, number: int) -> Response:
+        [pull] = (each for each in self.pulls if each.number == number)
+        return _page(request, [review_body(pull, *review) for review in pull.reviews])
 
     def _list_pulls(self, request: Request, owner: str, repo: str, sha: str) -> Response:
         pulls = [each for each in self.pulls if sha in (each.head_sha, each.merge_sha, *each.rebased)]
