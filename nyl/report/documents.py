@@ -269,7 +269,10 @@ def _policies(unit: UnitReport) -> list[Document]:
 def _resources(changes: tuple[ResourceChange, ...] | None) -> list[Document] | None:
     if changes is None:
         return None
-    return [{"address": change.address, "action": change.action.value} for change in changes]
+    return [
+        _without_none({"address": change.address, "action": change.action.value, "routine": change.routine or None})
+        for change in changes
+    ]
 
 
 def _preview(preview: Preview) -> Document:

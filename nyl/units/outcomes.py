@@ -99,11 +99,13 @@ class ResourceChange:
 
     address: str
     action: ResourceAction
+    routine: bool = field(default=False, compare=False)
+    """Whether this is a replacement that counts as an update, because of the unit's `routineReplacements`."""
 
     @property
     def is_destructive(self) -> bool:
-        """Whether the resource is deleted or replaced."""
-        return self.action in (ResourceAction.DELETE, ResourceAction.REPLACE)
+        """Whether the resource is deleted, or replaced other than routinely."""
+        return self.action is ResourceAction.DELETE or (self.action is ResourceAction.REPLACE and not self.routine)
 
     def __str__(self) -> str:
         return f"{self.action} {self.address}"

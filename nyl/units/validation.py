@@ -206,7 +206,8 @@ def public_plan(
     plan = replace(plan, sections=tuple(sections))
     if plan.resources is not None:
         resources = (
-            ResourceChange(public_address(each.address), ResourceAction(each.action)) for each in plan.resources
+            ResourceChange(public_address(each.address), ResourceAction(each.action), bool(each.routine))
+            for each in plan.resources
         )
         plan = replace(plan, resources=tuple(resources))
     if plan.values is not None:

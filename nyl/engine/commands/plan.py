@@ -21,6 +21,7 @@ from nyl.engine.commands.driver_plans import (
     withheld_warnings,
 )
 from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
+from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.moved_repository import moved_repository_warnings
 from nyl.engine.execution.records import RunFacts, step_warnings
@@ -129,7 +130,10 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
         for section in sections
     )
     diagnostics = (*removed, *_missing_unit_warnings(invocation, request))
-    return Report(ReportKind.PLAN, sections, diagnostics, policy_changes=policies.changes if policies else None)
+    report = Report(ReportKind.PLAN, sections, diagnostics, policy_changes=policies.changes if policies else None)
+    if request.source.proposal is None or request.base_branch is None:
+        return report
+    return with_added_types(workspace, report, request.source.proposal.commit, request.base_branch)
 
 
 def plan_teardown(

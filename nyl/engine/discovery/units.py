@@ -35,6 +35,7 @@ from nyl.units.terraform.discovery import (
 )
 from nyl.units.terraform.inputs import unit_schema
 from nyl.units.terraform.layouts.deployments import RootDeployment
+from nyl.units.terraform.replacements import ROUTINE_REPLACEMENTS
 
 ENVIRONMENT_NAME = "{{ environment.metadata.name }}"
 _WORKSPACE_UNKNOWN = AdoptionProblem(
@@ -47,6 +48,7 @@ _STATES_UNKNOWN = AdoptionProblem(
     "check spec.workspace if you use workspaces; otherwise replace it with your settings in spec.backend",
     True,
 )
+_TASK_DEFINITION = "aws_ecs_task_definition"
 _ALSO_CALLED = AdoptionProblem(
     "The module has a backend, but another module calls it.", "check that it is also applied directly", True
 )
@@ -155,6 +157,7 @@ class Proposer(Struct, frozen=True):
         reviews = [*deployment.problems, *([_ALSO_CALLED] if role is Role.AMBIGUOUS and not deployment.project else [])]
         if root.backend_type is None and not root.module.syntax_errors:
             spec["backendType"] = "local"
+        spec |= _routine_replacements(root, defaults)
         uses_workspaces = root.uses_workspaces or _has_selected_workspace(self.worktree / directory)
         if "workspace" not in deployment.settings and (uses_workspaces or deployment.needs_workspace):
             if self.workspace:
@@ -191,6 +194,7 @@ class Proposer(Struct, frozen=True):
         directory = deployment.directory
         root = TerragruntRoot(self.tree, directory, PROGRAMS[kind], {**defaults, **spec}, self.project.folder)
         used = services(root.modules, (source for _, source in root.remote_modules))
+        spec |= _routine_replacements(root, defaults)
         wanted = sorted({*credential_variables(used), *root.variables})
         reviews = [*deployment.problems, *root.problems(), *root.ignored_files(self.worktree)]
         if "env" not in defaults:
@@ -230,6 +234,14 @@ class Proposer(Struct, frozen=True):
 
     def _is_admitted(self, entry: str) -> bool:
         return all(covers(env.admission.passthrough, entry) for env in self.placement.environments)
+
+
+def _routine_replacements(root: RootModule, defaults: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Every new image replaces an ECS task definition, which has no data. Other types are for the team to judge."""
+    types = {block.labels[0] for module in root.modules for block in module.of_type("resource") if block.labels}
+    if _TASK_DEFINITION not in types or ROUTINE_REPLACEMENTS in defaults:
+        return {}
+    return {ROUTINE_REPLACEMENTS: [_TASK_DEFINITION]}
 
 
 def render_workspace(spec: Mapping[str, Any], environment: Environment) -> Mapping[str, Any]:

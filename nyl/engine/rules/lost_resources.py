@@ -1,26 +1,20 @@
 """Find the changes in a Terraform plan that can lose data."""
 
-import re
 from collections.abc import Iterable
 
-from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.units.outcomes import ResourceChange
+from nyl.units.terraform.replacements import replaces, resource_type
 
-ROUTINE_TYPES = frozenset({"terraform_data", "null_resource", "aws_ecs_task_definition"})
+_STATELESS_TYPES = frozenset({"terraform_data", "null_resource", "aws_ecs_task_definition"})
 """Ordinary releases replace these. They are built in because a rollback's old commit cannot be given a new setting."""
-
-_MODULE = r'module\.[^.\[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")\])?\.'
-_TYPE = re.compile(rf"(?:{_MODULE})*([^.]*)")
 
 
 def lost_resources(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
     """Return the deletions, and the replacements of resources that may contain data."""
-    return tuple(change for change in changes if change.is_destructive and not _is_routine(change))
+    return tuple(change for change in changes if change.is_destructive and not replaces(change, _STATELESS_TYPES))
 
 
-def _is_routine(change: ResourceChange) -> bool:
-    return change.action is ResourceAction.REPLACE and _resource_type(change.address) in ROUTINE_TYPES
-
-
-def _resource_type(address: str) -> str:
-    match = _TYPE.match(address)
-    return match[1] if match else ""
+def suggested_routine_types(changes: Iterable[ResourceChange]) -> list[str]:
+    """Return the replaced types that a unit could list in `routineReplacements`. A database is never among them."""
+    replaced = (change for change in changes if change.is_destructive and replaces(change, _STATELESS_TYPES))
+    return sorted({resource_type(change.address) for change in replaced})

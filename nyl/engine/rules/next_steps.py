@@ -16,8 +16,10 @@ from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command, m
 from nyl.core.structs import replace
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.rules.lost_resources import suggested_routine_types
 from nyl.engine.rules.reviewed_plan import new_plan_fix
 from nyl.project.resources import Environment
+from nyl.project.units import TERRAFORM_KINDS
 from nyl.state.model.snapshot import StateSnapshot
 
 DIGEST = "<digest>"
@@ -60,6 +62,15 @@ def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | 
     # The unit blocks its consumers, so without the hold, only the deletion would end an outage.
     hold = command("hold", environment, unit=unit, reason=ROLLBACK_REASON)
     return Sentence("to keep the resources and deploy the rest, run ", hold, " and ", run, "; otherwise ", approval)
+
+
+def routine_advice(unit: UnitReport) -> str:
+    """Suggest `routineReplacements` if a replacement that loses no data stops a unit, or return ""."""
+    is_stopped_by_plan = unit.cause in (*_UNREVIEWED, Cause.DESTRUCTIVE)
+    types = suggested_routine_types(unit.resources or ())
+    if not (is_stopped_by_plan and types and unit.kind in TERRAFORM_KINDS):
+        return ""
+    return f"if every release replaces such resources, add `routineReplacements: [{', '.join(types)}]` to the unit"
 
 
 def teardown_step(

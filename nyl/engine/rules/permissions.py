@@ -231,9 +231,7 @@ def _excess(planned: Planned, ceiling: Ceiling) -> str:
     if ceiling.is_unplanned:
         listed = enumerated(guarded(planned.resources or ()) or planned.destructions or ())
         return listed and f"it had no plan or preview, and it would {listed}"
-    fresh = [
-        change for change in planned.resources or () if not (ceiling.ignores_updates and change.action in _IN_PLACE)
-    ]
+    fresh = [change for change in planned.resources or () if not (ceiling.ignores_updates and _is_in_place(change))]
     if ceiling.resources is None:
         return "the planned values changed" if ceiling.digest else ""
     if planned.resources is None:
@@ -258,7 +256,7 @@ def _uncovered(
     altered = []
     for change in fresh:
         address = change.address
-        if change not in known and not (change.action in _IN_PLACE and address in created):
+        if change not in known and not (_is_in_place(change) and address in created):
             added.append(change)
         elif not _reaches(values.get(address, {}), targets.get(address, {}), is_complete=address in created):
             altered.append(address)
@@ -267,6 +265,10 @@ def _uncovered(
         altered and f"the planned values changed for {enumerated(dict.fromkeys(altered))}",
     )
     return "; ".join(part for part in parts if part)
+
+
+def _is_in_place(change: ResourceChange) -> bool:
+    return change.action in _IN_PLACE or change.routine
 
 
 def _reaches(values: Mapping[str, str], targets: Mapping[str, str], *, is_complete: bool) -> bool:

@@ -7,7 +7,7 @@ module's files, so an operation that needs no change digest parses those files, 
 
 import hashlib
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from nyl.units.commands.steps import replace_private_json
 from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE, FailureCategory, ResourceAction, ResourceChange, ResourceValues
 from nyl.units.terraform.analysis.configuration import parse_module
 from nyl.units.terraform.binary import TerraformError, check_version, is_script, release
+from nyl.units.terraform.replacements import resource_type
 from nyl.units.terraform.workdir import Workdir
 
 _SENSITIVE = {"nyl": "sensitive"}
@@ -106,11 +107,14 @@ class _ValueHasher(Struct, frozen=True):
         return digest([text, self.key] if _has_marker(value, _SENSITIVE) else text)[-_VALUE_DIGEST_LENGTH:]
 
 
-def read_plan(plan: Any, *, destroy: bool, key: str = "", mask: Callable[[str], str] = str) -> ShownPlan:
+def read_plan(
+    plan: Any, *, destroy: bool, key: str = "", mask: Callable[[str], str] = str, routine: Container[str] = ()
+) -> ShownPlan:
     """Parse a JSON plan. `destroy` marks a destroy plan. Raises PlanUnreadable.
 
     A plan shows neither sensitive values nor provisioners, so its digest depends on the execution `key` if it has any.
-    `mask` hides secrets before single values are hashed, because short values can be guessed.
+    `mask` hides secrets before single values are hashed, because short values can be guessed. `routine` has the types
+    whose replacement is not a destruction.
     """
     try:
         if not is_supported_format(version := plan.get("format_version", "1")):
@@ -131,13 +135,14 @@ def read_plan(plan: Any, *, destroy: bool, key: str = "", mask: Callable[[str], 
         hides |= any((entry.get("type"), entry.get("name")) in provisioned for entry in changed)
         invoked = tuple(dict.fromkeys(ResourceChange(each["address"], ResourceAction.INVOKE) for each in invocations))
         hasher = _ValueHasher(key, mask)
+        destroyed = (entry for entry in resources if "delete" in entry["actions"] and not _is_routine(entry, routine))
         change = Change(
             keyed_digest(whole, key) if hides and key else whole,
             (*_steps(resources, outputs), *map(str, invoked)),
             applyable if isinstance(applyable, bool) else None,
-            tuple(_destruction(entry) for entry in resources if "delete" in entry["actions"]),
+            tuple(map(_destruction, destroyed)),
             bool(resources) and not (outputs or invoked) and all(entry["actions"] == _READ for entry in resources),
-            (*(action for entry in resources for action in _resource_changes(entry)), *invoked),
+            (*(action for entry in resources for action in _resource_changes(entry, routine)), *invoked),
             dict(_known_outputs(plan.get("output_changes", {}))),
             hasher.resources(changed) | hasher.invocations(invocations),
         )
@@ -329,7 +334,11 @@ def _address(resource: Mapping[str, Any]) -> str:
     return f"{resource['address']}{deposed}"
 
 
-def _resource_changes(resource: Mapping[str, Any]) -> Iterator[ResourceChange]:
+def _is_routine(resource: Mapping[str, Any], types: Container[str]) -> bool:
+    return set(resource["actions"]) == {"create", "delete"} and resource_type(resource["address"]) in types
+
+
+def _resource_changes(resource: Mapping[str, Any], routine: Container[str]) -> Iterator[ResourceChange]:
     actions = [action for action in resource["actions"] if action not in ("no-op", "read")]
     if {"create", "delete"} <= set(actions):
         actions = ["replace"]
@@ -337,7 +346,7 @@ def _resource_changes(resource: Mapping[str, Any]) -> Iterator[ResourceChange]:
     for action in (*implied, *actions):
         # An action from a newer tool version may be destructive.
         known = ResourceAction(action) if action in tuple(ResourceAction) else ResourceAction.REPLACE
-        yield ResourceChange(_address(resource), known)
+        yield ResourceChange(_address(resource), known, action == "replace" and _is_routine(resource, routine))
 
 
 def _known_outputs(changes: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, Any]]:

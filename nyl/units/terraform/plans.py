@@ -35,6 +35,7 @@ from nyl.units.terraform.changes import (
 )
 from nyl.units.terraform.options import extra_options, lock_options, partial_option
 from nyl.units.terraform.ownership import claim_state, claim_version, read_state, recording_new_state
+from nyl.units.terraform.replacements import routine_types, with_routine
 from nyl.units.terraform.saved_plans import PriorState, can_hold_output, outputs_of, printed_changes, read_prior_state
 from nyl.units.terraform.sensitive import HeldOutput, mask_plan, may_generate_sensitive_values
 from nyl.units.terraform.workdir import Workdir
@@ -160,8 +161,9 @@ def show_plan(workdir: Workdir, plan: SavedPlan) -> ShownPlan:
     def mask(text: str) -> str:
         return without_secrets(context, text.encode(errors="backslashreplace"))
 
+    routine = routine_types(workdir.unit.spec)
     try:
-        parsed = read_plan(document, destroy=plan.destroy, key=context.execution_key, mask=mask)
+        parsed = read_plan(document, destroy=plan.destroy, key=context.execution_key, mask=mask, routine=routine)
     except PlanUnreadable as problem:
         raise _unreadable(workdir, problem) from problem
     change = parsed.change
@@ -197,7 +199,8 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         raise
     finally:
         if isinstance(workdir.context, UnitContext):
-            workdir.context.destroyed += messages.destroyed(plan.printed or b"")
+            destroyed = messages.destroyed(plan.printed or b"")
+            workdir.context.destroyed += with_routine(destroyed, routine_types(workdir.unit.spec))
     if result.exit_code != 0:
         _save_state(workdir, interrupted=False)
         try:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.engine.rules.lost_resources import lost_resources
+from nyl.engine.rules.lost_resources import lost_resources, suggested_routine_types
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 
@@ -26,3 +26,17 @@ from nyl.units.outcomes import ResourceAction, ResourceChange
 def test_a_deletion_or_the_replacement_of_a_stateful_type_loses_a_resource(action, address, is_lost):
     change = ResourceChange(address, ResourceAction(action))
     assert lost_resources([change]) == (change,) * is_lost
+
+
+def test_a_listed_type_is_not_lost():
+    assert lost_resources([ResourceChange("random_id.release", ResourceAction.REPLACE, routine=True)]) == ()
+
+
+def test_only_the_replacement_of_a_stateless_type_is_suggested_as_routine():
+    changes = [
+        ResourceChange("aws_db_instance.main", ResourceAction.REPLACE),
+        ResourceChange("null_resource.hook", ResourceAction.DELETE),
+        ResourceChange("terraform_data.listed", ResourceAction.REPLACE, routine=True),
+        ResourceChange("module.app.aws_ecs_task_definition.this", ResourceAction.REPLACE),
+    ]
+    assert suggested_routine_types(changes) == ["aws_ecs_task_definition"]

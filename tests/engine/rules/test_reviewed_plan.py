@@ -162,6 +162,23 @@ def test_only_a_persons_approval_of_the_digest_waives_a_policy(consent, waives):
     assert Permission(consents=(consent,)).waives_policies(Planned("", "new")) is waives
 
 
+@table(
+    "limit, is_covered",
+    {
+        "when destructive": (WHEN_DESTRUCTIVE, True),
+        "--no-destroy": (NO_DESTROY, True),
+        "--shown": (shown(), True),
+        "no plan": (Permission(Ceiling(is_unplanned=True)), True),
+        "an assumed input has changed": (Permission(Ceiling(resources=(), ignores_updates=True)), True),
+        "a reviewed creation": (below("old", _changes("create"), values={}), True),
+        "a reviewed plan without it": (below(resources=()), False),
+    },
+)
+def test_a_routine_replacement_counts_as_an_update(limit, is_covered):
+    for change in (ResourceChange("web", ResourceAction.REPLACE, routine=True), *_changes("update")):
+        assert (check_change(Planned("", "new", (), (change,), values={}), limit) is None) is is_covered
+
+
 def test_the_released_form_of_a_limit_still_applies():
     assert _covered(change_limit(non_destructive=True, approved="new")) == HARMLESS
     assert _covered(change_limit(approved="old")) == set()

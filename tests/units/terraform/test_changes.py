@@ -60,6 +60,22 @@ def digest(plan: Any) -> str:
     return read_plan(plan, destroy=False).change.digest
 
 
+@pytest.mark.parametrize(
+    ("actions", "listed", "is_destructive"),
+    [
+        (["delete", "create"], "aws_db", False),
+        (["create", "delete"], "aws_db", False),
+        (["delete", "create"], "aws_vpc", True),
+        (["delete"], "aws_db", True),
+    ],
+)
+def test_only_the_replacement_of_a_listed_type_is_routine(actions, listed, is_destructive) -> None:
+    plan = edited(lambda plan: plan["resource_changes"][0]["change"].update(actions=actions))
+    change = read_plan(plan, destroy=False, routine={listed}).change
+    assert (change.resources[0].is_destructive, bool(change.destructions)) == (is_destructive, is_destructive)
+    assert change.digest == digest(plan)
+
+
 def resource(plan: Any, index: int = 0) -> Any:
     return plan["resource_changes"][index]
 
