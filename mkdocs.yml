@@ -37,6 +37,7 @@ nav:
       - Terraform and OpenTofu: guide/terraform.md
       - Terragrunt: guide/terragrunt.md
       - Container images: guide/images.md
+      - Deploy an application with Terraform: guide/terraform-application.md
       - Approvals and reviewed plans: guide/approvals.md
       - Policies: guide/policies.md
       - Promotion: guide/promotion.md

@@ -1,0 +1,4 @@
+apiVersion: gitops.nyl/v1
+kind: Environment
+metadata: {name: dev}
+spec: {}
