@@ -12,6 +12,7 @@ from nyl.engine.model.results import EnvironmentReport, Incident
 
 DELETION_RISK = "Terraform's deletions wait for approval, but older scripts and manifests can still delete resources"
 """--no-destroy covers only the plans of Terraform and OpenTofu."""
+NEXT_MERGE = "The next merge deploys the branch again, and may wait to delete resources that only this commit declares."
 
 
 def missing_deployment(incident: Incident) -> str:
@@ -39,6 +40,13 @@ def follow_up(incident: Incident) -> str:
     if not any(step.has("source") for step in incident.rollback):
         return ""
     return f"`--source` applies to one run, so before the next one, merge a fix or {safe_revert(incident)}."
+
+
+def next_merge_advice(incident: Incident) -> list[str]:
+    """Return the sentences that follow a rollback with the operation `deploy`, or none for another rollback."""
+    if not incident.rollback[-1].has("source"):
+        return []
+    return [NEXT_MERGE, f"Make that merge a fix or {safe_revert(incident)}."]
 
 
 def safe_revert(incident: Incident) -> str:

@@ -109,3 +109,14 @@ def test_a_job_offers_the_failed_commit_only_as_an_alternative_to_a_new_one() ->
     text = markdown_text(Report(ReportKind.STATUS, (replace(section, diagnostics=(warning,)),)), WORKFLOWS)
     assert "`revision: 222222222222`; prod runs its promoted commit, so if" in text
     assert "promote that commit instead" in text
+
+
+def test_a_job_names_the_operation_deploy_unless_the_rollback_selects_units() -> None:
+    context = replace(WORKFLOWS, operations=frozenset({"recover", "deploy"}))
+    reconcile = command("reconcile", "prod", source=GOOD.source_commit, no_destroy=True)
+    whole, partial = (
+        markdown_text(status(Incident("2" * 40, GOOD, rollback=(RETRY, step))), context)
+        for step in (reconcile, reconcile.with_options(unit="db"))
+    )
+    assert f"`operation: deploy`, `environment: prod`, `revision: {GOOD.source_commit}`" in whole
+    assert "run in a terminal" in partial

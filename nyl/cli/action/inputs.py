@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import Struct
 
-from nyl.cli.shared.output import Target, TargetForm
+from nyl.cli.shared.output import DEPLOY_OPERATION, Target, TargetForm
 from nyl.core.clock import parse_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Problems
@@ -107,6 +107,11 @@ class ActionInputs:
     """The `operation` input, such as `hold`."""
     unit: str = ""
     id: str = ""
+
+    @property
+    def is_deploy(self) -> bool:
+        """Whether the step plans or applies the operation `deploy`."""
+        return self.operation_name == DEPLOY_OPERATION
 
 
 class _Reader(Struct, frozen=True):
@@ -219,7 +224,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         require_stages_for=reader.text("require-stages-for"),
         plan_stages=reader.value("plan-stages", _stages, None, "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),
-        unit=reader.verbatim("unit"),  # the workflow's plan step does not trim it, and must plan the same unit
+        unit=reader.verbatim("unit"),  # up to 0.5.0, the workflow's plan step puts it into `args` untrimmed
         id=reader.text("id"),
     )
     _check(inputs, reader.problems)
@@ -343,6 +348,7 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check(inputs: ActionInputs, problems: Problems) -> None:
     """Reject conflicting inputs instead of silently ignoring them."""
     operation = inputs.operation
+    with_form = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
@@ -363,11 +369,11 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("wait-for-runs", inputs.wait_for_runs, Operation.PLAN, Operation.WAIT),
         ("issue", inputs.issue, Operation.VERIFY),
         ("path", inputs.path, Operation.PROMOTE),
-        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE),
+        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *with_form),
         ("reason", inputs.reason, *_WITH_REASON),
-        ("operation", inputs.operation_name, *OPERATING),
-        ("unit", inputs.unit, *OPERATING),
-        ("id", inputs.id, *OPERATING),
+        ("operation", inputs.operation_name, *with_form),
+        ("unit", inputs.unit, *with_form),
+        ("id", inputs.id, *with_form),
     ):
         if value and operation not in supported:
             problems.add(_misplaced(name, operation, " and ".join(supported)))
@@ -386,6 +392,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         )
     for subject, applies in (
         (f"The command {operation.value}", operation in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
+        ("The plan of an operation", operation is Operation.PLAN and inputs.operation_name),
         ("The input require-review", inputs.require_review),
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),

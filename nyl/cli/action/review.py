@@ -116,6 +116,13 @@ class Destruction(Struct, frozen=True):
         lost = lost_resources(shown.resources) if self.kind in TERRAFORM_KINDS else ()
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
+    def stateless(self) -> ShownUnit:
+        """Return the replacements that `--no-destroy` allows. Stopping at them would keep a failed release live."""
+        if self.kind not in TERRAFORM_KINDS or self.changes.action == Action.TEARDOWN:
+            return ShownUnit()
+        allowed = self.routine(self.changes).resources
+        return ShownUnit(resources=tuple(change for change in allowed if change.action is ResourceAction.REPLACE))
+
 
 def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> ActionInputs:
     """Return the inputs with `--shown=FILE`, unless a reviewer approved the run. Raises NYL-ACTION-INPUT."""
@@ -128,7 +135,11 @@ def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> Acti
         if _has_reviewer(inputs, process):
             write_out(f"A reviewer approved this run for {environment}.\n")
             return dataclasses.replace(inputs, is_reviewed=True)
-        shown |= _from_comments(inputs, wanted, process) if wanted else {}
+        if inputs.is_deploy:
+            # The merged comments describe the branch, not the chosen commit.
+            shown |= {unit: destruction.stateless() for unit, destruction in wanted.items()}
+        elif wanted:
+            shown |= _from_comments(inputs, wanted, process)
     file.write_bytes(msgspec.json.encode({"environments": {environment: {"units": shown}}}))
     return dataclasses.replace(inputs, arguments=(f"--shown={file}", *inputs.arguments))
 

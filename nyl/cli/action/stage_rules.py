@@ -135,6 +135,16 @@ def check_passed(environment: str, unit: str, status: Report, branch: str | None
         )
 
 
+def not_reached(environment: str, commit: str, *, is_promoted: bool) -> NylError:
+    """Return the error for a `deploy` operation that would overtake the earlier stages or a promotion."""
+    message = f"Commit {commit[:12]} has not reached {environment} yet, so this would bypass the earlier environments."
+    # Plain text, because the reports of a `deploy` run turn a typed `nyl reconcile` into that same operation.
+    fix = "run the `nyl-reconcile` workflow; to bypass the earlier stages, set its input `skip`"
+    if is_promoted:
+        fix = "promote the commit with the `nyl-promote` workflow"
+    return NylError(Code.ACTION_INPUT, message, fix, environment=environment)
+
+
 def is_added(name: str, declared_before: Iterable[str], removed_units: Iterable[Collection[str] | None]) -> bool:
     """Return whether a push adds an environment that cannot have had a state.
 

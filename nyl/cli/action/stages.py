@@ -196,14 +196,32 @@ def check_earlier_stages(environment: str, unit: str, process: Surroundings) -> 
     from nyl.engine.commands.status import status
 
     workspace = open_workspace(process)
-    environments = workspace.worktree.environments
-    branches = generation_options(github_files(workspace.root)).release_branches
-    branch = rules.release_branch(environment_named(workspace, environment).source, branches)
-    staged = rules.deployed_by(branch, environments, branches)
-    stages = project_stages(workspace.config.github.stages, staged, process) if environment in staged else []
-    if earlier := rules.earlier_environments(environment, stages):
+    branch = rules.release_branch(environment_named(workspace, environment).source, _release_branches(workspace))
+    if earlier := earlier_environments(workspace, environment, branch, process):
         report = status(workspace, StatusRequest(Selection(names=(*earlier, environment))))
         rules.check_passed(environment, unit, report, branch)
+
+
+def earlier_environments(
+    workspace: Workspace, environment: str, branch: str | None, process: Surroundings
+) -> list[str]:
+    """Return the environments that a release branch, or for None the default branch, deploys before this one."""
+    staged = rules.deployed_by(branch, workspace.worktree.environments, _release_branches(workspace))
+    if environment not in staged:
+        return []
+    return rules.earlier_environments(environment, project_stages(workspace.config.github.stages, staged, process))
+
+
+def checked_branch(workspace: Workspace, environment: str, process: Surroundings) -> str | None:
+    """Return the run's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
+    branches = _release_branches(workspace)
+    branch = _run_branch(branches, process)
+    rules.check_selection(workspace.worktree.environments, (), environment, branch, branches)
+    return branch
+
+
+def _release_branches(workspace: Workspace) -> Collection[str]:
+    return generation_options(github_files(workspace.root)).release_branches
 
 
 def _following_environments(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:

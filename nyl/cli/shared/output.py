@@ -39,6 +39,8 @@ _ACTION_COMMAND = "NYL_ACTION_COMMAND"
 """Set for the command that the Action runs, whose log and annotations are read on GitHub."""
 _OPERATION = "NYL_ACTION_OPERATION"
 """Set for a command of `nyl-operate` that writes no report file, and must therefore annotate its own diagnostics."""
+DEPLOY_OPERATION = "deploy"
+"""The operation of `nyl-operate` that deploys a chosen commit instead of the environment's source."""
 _USER_FIXABLE = frozenset(
     {
         errno.EACCES,
@@ -286,7 +288,14 @@ def markdown_context(environ: Mapping[str, str]) -> "MarkdownContext":
         run.branch,
         workflows.release_branches,
         is_preview,
+        _chosen_revisions(environ),
     )
+
+
+def _chosen_revisions(environ: Mapping[str, str]) -> dict[str, str]:
+    if environ.get("NYL_ACTION_OPERATION_NAME", "").strip() != DEPLOY_OPERATION:
+        return {}
+    return {environ.get("NYL_ACTION_ENVIRONMENT", "").strip(): environ.get("NYL_ACTION_REVISION", "").strip()}
 
 
 def approve_workflow_url(environ: Mapping[str, str]) -> str:

@@ -27,6 +27,7 @@ from nyl.git.remote.mirrors import mirror
 from nyl.git.remote.ref_search import WatchingRemote, search_refs
 from nyl.git.remote.remotes import Remote
 from nyl.git.repository import checked_remote_name, remote_name
+from nyl.git.shallow import FULL_DEPTH
 from nyl.git.worktree.clones import Clones
 
 _BRANCHES = "refs/heads/"
@@ -36,6 +37,7 @@ _DEFAULT_BRANCH = "HEAD"
 _USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 _BRANCH_VARIABLES = ("CI_COMMIT_BRANCH", "BUILDKITE_BRANCH", "BUILD_SOURCEBRANCH", "BRANCH_NAME")
 """The branch of a detached checkout in GitLab, Buildkite, Azure Pipelines and Jenkins."""
+_ABBREVIATED_ID = re.compile("[0-9a-f]{7,}")
 _ANCESTRY = re.compile(r"([^~^]+)([~^].*)")
 _LOCAL_EXPRESSION = re.compile(r"@\Z|.*@\{|:/")
 
@@ -276,7 +278,7 @@ class SourceRemote:
             if isinstance(self.refs, WatchingRemote) and commit != self.objects.resolve(self.refs.kept_ref(ref)):
                 self.repository.git("update-ref", self.refs.kept_ref(ref), commit)  # for --local
             return commit
-        local = self.objects.resolve(revision) if self.is_project else None
+        local = self._local_revision(revision) if self.is_project else None
         if local is None:
             raise self._missing(f"Revision {revision} was not found in {self.description}.", revision)
         return local
@@ -319,6 +321,19 @@ class SourceRemote:
         if revision.startswith("refs/"):
             return (revision,)
         return (_BRANCHES + revision, _TAGS + revision)
+
+    def _local_revision(self, revision: str) -> str | None:
+        """Only a full ID can be fetched, so a shallow clone searches for an abbreviated one, nearest commits first."""
+        commit = self.objects.resolve(revision)
+        if commit or not (_ABBREVIATED_ID.fullmatch(revision) and self.repository.is_shallow):
+            return commit
+        if not isinstance(self.refs, Remote) or self._workspace.is_local or self._workspace.head is None:
+            return None
+        for _ in deepening(self.refs, self._workspace.head):
+            if commit := self.repository.resolve(revision):
+                return commit
+        self.refs.fetch_depth(FULL_DEPTH, f"{_BRANCHES}*", f"{_TAGS}*")
+        return self.repository.resolve(revision)
 
     def _evaluate(self, expression: str, revision: str) -> str:
         # Not through the object reader: Git exits on expressions such as `@{upstream}` without an upstream.

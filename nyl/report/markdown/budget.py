@@ -155,6 +155,8 @@ class MarkdownContext(Struct, frozen=True):
     """The branches that each generated workflow runs from, in addition to the default branch."""
     is_preview_job: bool = False
     """Whether the Action's `preview` command is running."""
+    chosen_revisions: Mapping[str, str] = {}
+    """In the operation `deploy`, the environment and its revision."""
 
     @property
     def in_workflow(self) -> bool:

@@ -285,11 +285,17 @@ def _section(
     if not context.in_workflow:
         for outcome in group:
             yield approval_block(outcome, qualified=not is_one)
-    # After a reconcile, the Action adds the instructions, because it also has the plan file.
-    elif kind is ReportKind.PLAN or not (context.approve_workflow or context.is_preview_job):
+    elif not _action_explains_approvals(kind, context):
         yield approval_hint(group, approve_url(context))
     yield from detail_blocks(*group, base_branch=_planned_base(report, context))
     yield warning_block(diagnostics)
+
+
+def _action_explains_approvals(kind: ReportKind, context: MarkdownContext) -> bool:
+    """After a reconcile, the Action adds the instructions, because it also has the plan file."""
+    if context.chosen_revisions:
+        return True
+    return kind is not ReportKind.PLAN and bool(context.approve_workflow or context.is_preview_job)
 
 
 def _pending_section(

@@ -4,6 +4,7 @@ from nyl.engine.model.results import EnvironmentReport, Incident
 from nyl.report.incidents import (
     follow_up,
     missing_deployment,
+    next_merge_advice,
     precautions,
     review_advice,
     rollback_script,
@@ -42,11 +43,12 @@ def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownC
     workflows = rollback_workflows(section, incident, context)
     if workflows:
         steps = ", then ".join(map(linked_prose, workflows))
-        return [" ".join([f"To roll back, run {steps}.", *map(prose, precautions(incident))])]
-    advice = prose(review_advice(incident))
+        advice = (*precautions(incident), *next_merge_advice(incident))
+        return [" ".join([f"To roll back, run {steps}.", *map(prose, advice)])]
+    review = prose(review_advice(incident))
     script = fence(rollback_script(incident.rollback), "sh")
     if context.in_workflow and incident.rollback[-1].has("source"):
         revert = prose(f"To roll back, merge {safe_revert(incident)}.")
         opening = f"{revert} To restore the last complete deployment sooner, run in a terminal:"
-        return [advice, opening, script]
-    return [advice, "To roll back, run:", script, prose(follow_up(incident))]
+        return [review, opening, script]
+    return [review, "To roll back, run:", script, prose(follow_up(incident))]

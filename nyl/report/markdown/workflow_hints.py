@@ -38,6 +38,7 @@ _OPERATIONS = {
 _OPERATE_INPUTS = frozenset({"unit", "reason", "approve"})
 _PROMOTE_INPUTS = frozenset({"path", "revision", "reason", "allow-rejected"})
 _APPROVING = frozenset({"approve", "allow-teardown", "allow-teardown-of"})
+_DEPLOYING = ("plan", "reconcile")
 _JOB_FILES = ("plan", "shown")
 """The options whose files are deleted when the job ends."""
 _SCOPING = frozenset({"unit", "leaving", *_JOB_FILES})
@@ -64,6 +65,10 @@ def for_workflows(report: Report, context: MarkdownContext) -> Report:
     if not context.in_workflow:
         return report
     redeploys = {each.environment: each.redeploy for each in report.environments if each.redeploy}
+    # The form may name a branch, which can move before the reader continues.
+    commits = {each.environment: each.source for each in report.environments if each.source}
+    chosen = {name: commits.get(name, revision) for name, revision in context.chosen_revisions.items()}
+    context = replace(context, chosen_revisions=chosen)
     hints = _Hints(context, redeploys, context.branch, is_teardown=report.kind is ReportKind.TEARDOWN)
     sections = tuple(map(hints.section, report.environments))
     return replace(report, environments=sections, diagnostics=tuple(map(hints.diagnostic, report.diagnostics)))
@@ -74,8 +79,13 @@ def rollback_workflows(section: EnvironmentReport, incident: Incident, context: 
     *preparations, reconcile = incident.rollback
     promotions = [step for step in preparations if step.name == "promote"]
     # `nyl-promote` also deploys, so it can restore only one path, and it must follow the retries.
-    if not context.in_workflow or reconcile.has("source") or len(promotions) > 1:
+    if not context.in_workflow or len(promotions) > 1:
         return []
+    # The operation `deploy` restores no promotion, and cannot select units.
+    if reconcile.has("source") and (promotions or reconcile.has("unit")):
+        return []
+    sources = reconcile.values("source")
+    context = replace(context, chosen_revisions={section.environment: sources[0]} if sources else {})
     retries = [step for step in preparations if step.name != "promote"]
     deployment = promotions[0] if promotions else reconcile
     redeploys = {section.environment: section.redeploy} if section.redeploy else {}
@@ -87,6 +97,11 @@ def rollback_workflows(section: EnvironmentReport, incident: Incident, context: 
             return []
         workflows.append(workflow)
     return workflows
+
+
+def workflow_for(line: CommandLine, context: MarkdownContext) -> str:
+    """Return the workflow that does a command's job, or else the command."""
+    return _Hints(context, {}, context.branch, is_teardown=False).generated_workflow(line) or str(line)
 
 
 def approve_url(context: MarkdownContext) -> str:
@@ -127,6 +142,8 @@ class _Hints:
             return text
         if not isinstance(part, CommandLine):
             return part
+        if part.name in _DEPLOYING:
+            part = part.with_options(source=self.context.chosen_revisions.get(part.environment))
         hints = replace(self, branch=part.branch or self.branch)
         return hints.generated_workflow(part) or _for_terminal(part)
 
@@ -157,6 +174,9 @@ class _Hints:
         options = {option for option, _ in line.options} - {"no-destroy"}
         if line.name == "promote":
             return self._promote(line)
+        # `nyl-reconcile` and `nyl-approve` would replace the chosen commit with the branch's tip.
+        if line.name in _DEPLOYING and self.context.chosen_revisions:
+            return self._deploy_revision(line, options - {"source"})
         if line.is_for_review and options <= {"unit", "preview"}:
             return self._summary(line.environment)
         if line.name == "reconcile" and options <= _SCOPING:
@@ -185,6 +205,23 @@ class _Hints:
         if environment in self.redeploys:
             return self._promote(self.redeploys[environment])
         return self._dispatch("nyl-reconcile")
+
+    def _deploy_revision(self, line: CommandLine, options: set[str]) -> str | None:
+        revision = self.context.chosen_revisions.get(line.environment)
+        if not revision or "deploy" not in self.context.operations:
+            return None
+        if line.is_for_review and options <= {"unit", "preview"}:
+            return "this run's summary"
+        if line.name != "reconcile" or not options <= _APPROVING | _SCOPING:
+            return None
+        return self._dispatch(
+            "nyl-operate",
+            operation="deploy",
+            environment=line.environment,
+            revision=revision,
+            id=" ".join(line.digests),
+            reason=REASON,
+        )
 
     def _promote(self, line: CommandLine) -> str | None:
         inputs = {option: value or "true" for option, value in line.options}

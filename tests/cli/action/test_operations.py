@@ -5,7 +5,7 @@ import pytest
 import yaml
 
 from nyl.cli.action.inputs import PREFIX, Operation, action_inputs
-from nyl.cli.action.operations import applies_plan, applying_inputs, check_form, operation_line
+from nyl.cli.action.operations import applies_plan, applying_inputs, check_form, operation_line, planning_inputs
 from nyl.core.diagnostics import NylError
 from tests.support.actions.runner import ACTION
 
@@ -30,7 +30,7 @@ def plan_file(directory, **unit):
 
 @pytest.mark.parametrize("operation", WORKFLOW["on"]["workflow_dispatch"]["inputs"]["operation"]["options"])
 def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
-    for fields in ({}, {"unit": ""}, {"id": "1"}):
+    for fields in ({}, {"unit": ""}, {"id": "1"}, {"unit": "", "revision": "v1"}):
         with suppress(NylError):
             inputs = checked(operation, **fields)
     [plan] = (step for step in WORKFLOW["jobs"]["preview"]["steps"] if step.get("id") == "plan")
@@ -48,6 +48,14 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
         ("reapply", {"unit": "app\n--source=work"}, "set unit to one name"),
         ("state-init", {}, "leave unit empty"),
         ("hold", {"id": "1"}, "leave id empty"),
+        ("hold", {"revision": "v1"}, "leave revision empty"),
+        ("deploy", {"revision": "v1"}, "leave unit empty"),
+        ("deploy", {"unit": ""}, "a commit, tag or branch"),
+        ("deploy", {"unit": "", "revision": "--worktree"}, "a commit, tag or branch"),
+        ("deploy", {"unit": "", "revision": "v1\n--worktree"}, "a commit, tag or branch"),
+        ("deploy", {"unit": "", "revision": "$(id)"}, "a commit, tag or branch"),
+        ("deploy", {"unit": "", "revision": "v1", "id": "app"}, "UNIT=sha256:DIGEST"),
+        ("deploy", {"unit": "", "revision": "v1", "id": "app=sha256:1f"}, "UNIT=sha256:DIGEST"),
         ("force-unlock", {}, "the lock ID"),
         ("recover-accept", {}, "the run ID"),
         ("teardown", {"id": "app=sha256:1f"}, "sha256:DIGEST"),
@@ -77,6 +85,18 @@ def test_a_teardown_is_limited_to_the_reviewed_plan(tmp_path, operation, planned
 
     assert (step.operation, step.approve) == (Operation.TEARDOWN, (approval,))
     assert ("--confirm-removed" in step.arguments) == (operation == "confirm-removed")
+
+
+@pytest.mark.parametrize(
+    ("operation", "fields", "arguments"),
+    [
+        ("deploy", {"unit": "", "revision": "v1"}, ("--source=v1",)),
+        ("reapply", {}, ("--reapply", "--unit=app")),
+        ("confirm-removed", {}, ("--teardown", "--unit=app")),
+    ],
+)
+def test_the_plan_follows_from_the_form(operation, fields, arguments):
+    assert planning_inputs(checked(operation, command="plan", **fields)).arguments == arguments
 
 
 def test_a_reapply_is_limited_to_the_reviewed_plan():

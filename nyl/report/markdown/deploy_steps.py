@@ -1,0 +1,58 @@
+"""The end of the job summaries of the operation `deploy`, which continues with itself instead of `nyl-approve`."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from nyl.core.sentences import command
+from nyl.core.structs import replace
+from nyl.engine.model.results import Result
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.next_steps import ROLLBACK_REASON
+from nyl.report.incidents import NEXT_MERGE
+from nyl.report.markdown.budget import MarkdownContext, joined
+from nyl.report.markdown.escape import code
+from nyl.report.markdown.problems import linked_prose
+from nyl.report.markdown.workflow_approvals import WaitingUnit, digests_input
+from nyl.report.markdown.workflow_hints import workflow_for
+
+_DESTRUCTIVE_CAUSES = (Cause.UNSEEN, Cause.OUTSIDE_PLAN, Cause.DESTRUCTIVE)
+
+
+def plan_note(commit: str) -> str:
+    """Return the note that tells the reviewers what they approve."""
+    return (
+        f"The next job deploys {code(commit[:12])}. A required reviewer's approval includes this plan's deletions, "
+        "replacements and manual units. Without one, they wait for their digests, as teardowns always do. "
+        f"{NEXT_MERGE}"
+    )
+
+
+def result_steps(
+    environment: str, section: Mapping[str, Any], waiting: Sequence[WaitingUnit], context: MarkdownContext
+) -> str:
+    """Return the ways to continue with the waiting units. `section` is the environment in the reconcile's report."""
+    if not waiting:
+        return NEXT_MERGE
+    context = replace(context, chosen_revisions={environment: section["source"]})
+    deploy = command("reconcile", environment, source=section["source"])
+    again = linked_prose(workflow_for(deploy, context))
+    paragraphs = [f"### Approve the changes in {code(environment)}"]
+    if digests := digests_input(waiting):
+        approval = replace(deploy, digests=tuple(digests.split()))
+        paragraphs.append(f"Review the plans. To apply them, run {linked_prose(workflow_for(approval, context))}.")
+    if any(unit.digest is None for unit in waiting):
+        paragraphs.append(f"To plan the units that have no digest yet, run {again}.")
+    if destroying := [unit.name for unit in waiting if _would_destroy(section["units"][unit.name])]:
+        holds = (command("hold", environment, unit=unit, reason=ROLLBACK_REASON) for unit in destroying)
+        steps = [linked_prose(workflow_for(hold, context)) for hold in holds]
+        paragraphs.append(
+            f"To keep the resources and deploy the rest, run {', then '.join([*steps, again])}. "
+            "Resume the held units once you have merged a fix."
+        )
+    return joined([*paragraphs, NEXT_MERGE])
+
+
+def _would_destroy(unit: Mapping[str, Any]) -> bool:
+    """Such a unit blocks its consumers. A pending teardown blocks nothing, so it needs no hold."""
+    is_stopped = unit["result"] == Result.AWAITING_APPROVAL and unit["cause"] in _DESTRUCTIVE_CAUSES
+    return is_stopped and "changeDigest" in unit

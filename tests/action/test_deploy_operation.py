@@ -1,0 +1,159 @@
+"""A person rolls back with the operation `deploy`, by following the printed steps."""
+
+import re
+
+import pytest
+
+from tests.support import tools
+from tests.support.actions.hosting import Hosting
+from tests.support.servers.git_host import serve_git_host
+from tests.support.worlds.declarations import resource
+
+STEP = re.compile(r"\[`([\w-]+)`\]\(\S+\) workflow(?: from the branch `(\w+)`)? with ((?:(?:, )?`\w+: [^`]+`)+)")
+MODULE = 'terraform {\n  backend "local" {}\n}\nresource "terraform_data" "task" { triggers_replace = "%s" }\n'
+DISK = 'resource "terraform_data" "disk" {}\n'
+
+
+@pytest.fixture
+def github(world):
+    with serve_git_host(world) as host:
+        yield Hosting(host)
+
+
+def summary(github):
+    return "".join(step.summary for step in github.jobs[-1].steps)
+
+
+def follow(github, text, opening):
+    """Start the workflows of the paragraph that contains `opening`, and return whether the last one passed."""
+    [paragraph] = [line for line in text.splitlines() if opening in line and "Fix:" not in line]
+    first_job = len(github.jobs)
+    results = []
+    for workflow, branch, inputs in STEP.findall(paragraph.replace("<text>", "rollback")):
+        results.append(github.dispatch(workflow, branch or "main", **dict(re.findall(r"`(\w+): ([^`]+)`", inputs))))
+    reports = "".join(step.summary for job in github.jobs[first_job:] for step in job.steps)
+    assert not re.search("nyl-approve|nyl-reconcile", reports), reports
+    assert all(results[:-1]), reports
+    return results[-1]
+
+
+def deploy(github, revision, environment="production", **form):
+    form |= {"operation": "deploy", "environment": environment, "revision": revision, "reason": "Test"}
+    return github.dispatch("nyl-operate", **form)
+
+
+def release(world, version, **spec):
+    """Declare a version of `app`. The version `bad` fails in production."""
+    script = f'echo {version} > {world.tmp}/live-$1; [ "{version}-$1" != bad-production ]'
+    return world.unit("app", script=script, arguments=["{{ environment.metadata.name }}"], **spec)
+
+
+def live(world):
+    return (world.tmp / "live-production").read_text().strip()
+
+
+def start(world, *environments):
+    world.nyl("init", "--github")
+    world.initialise(*environments)
+    return world.git("rev-parse", "HEAD")
+
+
+def test_the_comment_restores_a_reviewed_later_stage_until_the_next_merge(world, github):
+    github.reviewed = ("production",)
+    start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
+    world.reconcile("-e", "staging", "-e", "production")
+    release(world, "bad")
+    assert (github.propose(), github.merge()) == (True, False)
+
+    comment = github.api.comments[-1].body
+    assert re.findall(r"`operation: (\w+)`", comment.partition("To roll back")[2])[:2] == ["recover", "deploy"]
+    assert follow(github, comment, "To roll back"), github.log
+
+    assert (live(world), github.gates) == ("v1", ["production"])
+    assert all("The next merge deploys the branch again" in text for text in (comment, summary(github)))
+    release(world, "v2").commit(push=False)
+    assert (github.merge(), live(world)) == (True, "v2"), github.log
+
+
+def test_without_a_reviewer_a_manual_unit_and_a_teardown_wait_for_their_digests(world, github):
+    start(release(world.environment("production"), "v1", approval="manual"), "production")
+    world.reconcile("-e", "production", "--approve", "app")
+    good = world.git("rev-parse", "HEAD")
+    release(world, "v2").unit("added", teardown=["touch", str(world.tmp / "torn-down")]).commit()
+    world.reconcile("-e", "production")
+
+    assert (deploy(github, good), live(world), (world.tmp / "torn-down").exists()) == (False, "v2", False)
+    assert follow(github, summary(github), "To apply them"), summary(github)
+    assert (live(world), (world.tmp / "torn-down").exists()) == ("v1", True)
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(("choice", "keeps_disk"), [("To keep the resources", True), ("To apply them", False)])
+def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github, choice, keeps_disk):
+    tools.tofu()
+    for name in ("infra", "task"):
+        spec = {"source": {"path": name}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}}
+        world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
+        world.write(f"{name}/main.tf", MODULE % "one")
+    good = start(release(world.environment("production"), "v1", dependsOn=["infra"]), "production")
+    world.reconcile("-e", "production")
+    world.write("infra/main.tf", MODULE % "one" + DISK).write("task/main.tf", MODULE % "two")
+    release(world, "v2", dependsOn=["infra"]).commit()
+    world.reconcile("-e", "production")
+
+    assert (deploy(github, good), live(world)) == (False, "v2")
+    assert '"two"' not in (world.tmp / "task.tfstate").read_text(), "a stateless replacement does not wait"
+    follow(github, summary(github), choice)
+
+    assert (live(world), '"disk"' in (world.tmp / "infra.tfstate").read_text()) == ("v1", keeps_disk), github.log
+
+
+def test_a_later_stage_accepts_reached_commits_and_hotfixes_only(world, github):
+    world.environment("staging").environment("production", protectedRefs=["main", "hotfix"])
+    first = start(release(world, "v1"), "staging", "production")
+    world.reconcile("-e", "production")
+    unrecorded = world.write("README.md", "Hello\n").commit()
+    second = release(world, "v2").commit()
+    world.reconcile("-e", "production")
+    world.reconcile("-e", "production", "--source", first)
+    release(world, "v3").commit()
+
+    assert (deploy(github, "main"), github.gates) == (False, [])
+    assert "has not reached production yet" in github.log
+    assert deploy(github, unrecorded[:8]), github.log
+    assert (deploy(github, second), live(world)) == (True, "v2"), github.log
+
+    world.git("checkout", "-b", "hotfix", second)
+    release(world, "fixed").commit(branch="hotfix")
+    github.at_gate = lambda _: release(world, "moved").commit(branch="hotfix")
+    assert (deploy(github, "hotfix"), live(world)) == (True, "fixed"), github.log
+
+
+def test_both_jobs_require_a_protected_commit(world, github):
+    world.environment("production", protectedRefs=["main", "hotfix"], allowUnprotectedSource=True)
+    start(release(world, "v1"), "production")
+    release(world, "work").commit(branch="work")
+
+    assert (deploy(github, "work"), github.gates) == (False, [])
+    assert "NYL-SOURCE-UNREACHABLE" in github.log
+    assert (deploy(github, "main", id=f"ap=sha256:{'0' * 64}"), github.gates) == (False, [])
+    assert "Unknown unit ap" in github.log
+
+    world.git("push", "origin", "HEAD:hotfix")
+    github.at_gate = lambda _: world.git("push", "origin", ":hotfix")
+    assert (deploy(github, "hotfix"), github.gates, world.ran()) == (False, ["production"], [])
+
+
+def test_a_release_branch_rolls_back_from_that_branch(world, github):
+    world.environment("production", source={"revision": "release"}, protectedRefs=["release"])
+    release(world, "v1", idempotent=True).commit(branch="release")
+    good = start(world, "production")
+    world.git("push", "origin", "HEAD:release")
+    world.reconcile("-e", "production")
+    release(world, "bad", idempotent=True)
+    assert (github.propose("release"), github.merge("release")) == (True, False)
+    comment = github.api.comments[-1].body
+
+    assert not deploy(github, good)
+    assert "Only the branch release deploys production" in github.log
+    assert (follow(github, comment, "To roll back"), live(world)) == (True, "v1"), github.log
