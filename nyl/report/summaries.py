@@ -233,8 +233,14 @@ def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterato
         return
     if any(unit.cause is Cause.TEARDOWN_NOT_ALLOWED for section in sections for unit in section.units):
         yield "--allow-teardown"
-    if any(_unplanned(sections)) or any(section.is_rollback for section in sections):
+    is_incomplete = any(_unplanned(sections)) or any(_assumes_inputs(unit) for each in sections for unit in each.units)
+    if is_incomplete or any(section.is_rollback for section in sections):
         yield "--no-destroy"
+
+
+def _assumes_inputs(unit: UnitReport) -> bool:
+    """Return whether a producer's new output could make a module destroy more than its provisional plan shows."""
+    return unit.kind in TERRAFORM_KINDS and unit.preview is not None and bool(unit.preview.assumed)
 
 
 def _approvals(sections: Sequence[EnvironmentReport]) -> Iterator[str]:

@@ -35,8 +35,8 @@ from nyl.report.terminal import colored, inert_lines, one_line, wrapped
 
 _TEARDOWNS = (Action.TEARDOWN, Result.PENDING_TEARDOWN, Result.TEARING_DOWN)
 FOLLOW_ON_CHANGES = (
-    "If an assumed input changes, the resulting in-place updates and creations run, and deletions and replacements "
-    "that are not shown here wait for approval."
+    "If an assumed input changes, the unit may make other changes. A run that is limited to this plan then waits "
+    "before a deletion or replacement that is not shown here, unless the replacement is routine."
 )
 _LABELS = {
     LeavingEffect.TEARDOWN: "teardown, needs --allow-teardown:",

@@ -48,6 +48,11 @@ def test_the_summary_names_a_module_without_a_plan_and_protects_it(kind, fields,
     assert plan_summary(report, "reconcile").endswith(ending) is is_named
 
 
+def test_a_module_that_was_planned_with_an_assumed_input_is_protected() -> None:
+    unit = UnitReport("db", "OpenTofu", Action.BLOCKED, wait=ProducerWait(("build",)), preview=Preview(("host",)))
+    assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(plan(unit), "reconcile")
+
+
 def test_the_plan_of_a_promoted_rollback_advises_no_destroy() -> None:
     report = plan(UnitReport("db", "OpenTofu", Action.EXECUTE), is_rollback=True)
     assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(report, "reconcile")
