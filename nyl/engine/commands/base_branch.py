@@ -25,6 +25,8 @@ from nyl.engine.run.own_inputs import own_inputs
 from nyl.project.units import RenderedUnit, UnitAddress
 
 _Prepare = Callable[[str, str], PreparedEnvironment]
+_DECIDING_FIELDS = ("dependsOn", "approval", "routineReplacements")
+"""These are not in the execution key, but can start waiting work. An edit of `timeout`, say, must not approve it."""
 
 
 class _Origin(Enum):
@@ -265,7 +267,7 @@ def _inputs(prepared: PreparedEnvironment, name: str) -> object:
     if unit is None:
         return None
     key = execution_key(unit.driver, {**unit.rendered.spec, "dependsOn": []}, prepared.inputs[name].record)
-    return unit.rendered.kind, unit.rendered.spec, key
+    return unit.rendered.kind, key, [unit.rendered.spec.get(field) for field in _DECIDING_FIELDS]
 
 
 def _fingerprint(invocation: Invocation, prepared: PreparedEnvironment, row: UnitReport) -> object:

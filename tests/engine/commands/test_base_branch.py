@@ -50,6 +50,13 @@ def test_a_fingerprint_is_compared_for_a_unit_and_its_consumers(world: World, ve
     assert origins(world.write("VERSION", version), base) == {"db": origin, "app": origin}
 
 
+def test_an_edit_that_runs_no_unit_leaves_its_work_pending(world: World) -> None:
+    base = world.unit("old", teardown=["true"], script=": v2").commit()
+    assert origins(world.unit("old", teardown=["true"], script=": v2", deletionPolicy="Retain"), base) == {
+        "old": "base"
+    }
+
+
 def test_a_fingerprint_that_fails_on_the_base_is_unknown_with_its_consumers(world: World) -> None:
     base = world.remove("VERSION").remove("units/old.yaml").commit()
     assert origins(world.write("VERSION", "2"), base) == {"db": "unknown", "app": "unknown", "old": "base"}
