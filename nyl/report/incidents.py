@@ -26,7 +26,7 @@ def rotation_advice(section: EnvironmentReport) -> list[str]:
     """Return the advice to deploy each pending rotation first, because a rollback would not restore the old secret."""
     rotations = (each for each in section.diagnostics if each.code is Code.SECRET_ROTATED)
     opening = "A rotated secret is not fully deployed, which can also make a rollback fail. Deploy it first: "
-    return [Sentence(opening, rotation.fix, ".") for rotation in rotations]
+    return [Sentence(opening, rotation.fix, ". If its units are blocked, roll back first.") for rotation in rotations]
 
 
 def review_advice(incident: Incident) -> str:

@@ -47,6 +47,8 @@ class PendingRotation(Struct, frozen=True):
         if failures:
             fix = Sentence(fix, ", then ", command("reconcile", environment, local=self.is_local))
             fix = Sentence(fix, f", because {enumerated(failures)} may have failed with the new value")
+        if self.redeploys and self.unmerged:
+            fix = Sentence("merge the new value into the default branch first; to deploy it without that, ", fix)
         if held := [each.unit for each in self.obstacles if each.response is Response.HELD]:
             resume = f"resume {enumerated(dict.fromkeys(held))} first, so that all units get the new value together"
             fix = Sentence(resume, "; otherwise, ", fix)

@@ -61,7 +61,9 @@ def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | 
         return approval
     # The unit blocks its consumers, so without the hold, only the deletion would end an outage.
     hold = command("hold", environment, unit=unit, reason=ROLLBACK_REASON)
-    return Sentence("to keep the resources and deploy the rest, run ", hold, " and ", run, "; otherwise ", approval)
+    return Sentence(
+        "to leave the unit as it is and deploy the rest, run ", hold, " and ", run, "; otherwise ", approval
+    )
 
 
 def routine_advice(unit: UnitReport) -> str:
