@@ -24,7 +24,7 @@ _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 _INI_BLOCK = re.compile(r'""".*?"""', re.DOTALL)
 
 
-class Form(Enum):
+class FileForm(Enum):
     """How a file stores its secrets."""
 
     ABSENT = auto()
@@ -43,7 +43,7 @@ class SopsFile(Struct, frozen=True):
 
     entries: Mapping[str, str] = {}
     modified: Instant | None = None
-    form: Form = Form.ABSENT
+    form: FileForm = FileForm.ABSENT
 
     def versions(self, keys: Collection[str]) -> dict[str, str]:
         """Return the versions of the keys that exist. They are safe to store, so all unencrypted values share one."""
@@ -62,7 +62,7 @@ class SopsFile(Struct, frozen=True):
 def parse_sops_file(data: bytes, name: str) -> SopsFile:
     """Read a file in the format that SOPS chooses for its name. An invalid one has no entries."""
     if is_pointer(data):
-        return SopsFile(form=Form.OPAQUE)
+        return SopsFile(form=FileForm.OPAQUE)
     text = data.decode("utf-8-sig", errors="replace")
     values: dict[str, str] = {}
     if name.endswith(".env"):
@@ -81,13 +81,13 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
     entries = {key: value for key, value in values.items() if not key.startswith(metadata)}
     if SOPS_MARKER not in text:
         has_value = any(values.values()) if values else _CONTENT.search(text)
-        form = Form.UNENCRYPTED if has_value else Form.BLANK
+        form = FileForm.UNENCRYPTED if has_value else FileForm.BLANK
     elif not values:
-        form = Form.OPAQUE
+        form = FileForm.OPAQUE
     elif _has_clear_value(entries, values.get(f"{metadata}unencrypted_suffix")):
-        form = Form.PARTLY_ENCRYPTED
+        form = FileForm.PARTLY_ENCRYPTED
     else:
-        form = Form.ENCRYPTED
+        form = FileForm.ENCRYPTED
     return SopsFile(entries, modified, form)
 
 

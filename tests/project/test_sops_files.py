@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.project.sops_files import Form, SopsFile, missing_changes, parse_sops_file
+from nyl.project.sops_files import FileForm, SopsFile, missing_changes, parse_sops_file
 from tests.support.worlds.sops import encrypt, set_secret, sops
 from tests.support.worlds.world import World
 
@@ -55,19 +55,19 @@ def test_invalid_file_has_no_entries():
 @pytest.mark.parametrize(
     ("name", "text", "form"),
     [
-        ("s.yaml", "", Form.BLANK),
-        ("s.yaml", "\ufeff# none yet\r\n---\r\n", Form.BLANK),
-        ("s.json", "{}", Form.BLANK),
-        ("s.env", "A=\n", Form.BLANK),
-        ("s.yaml", "a: b", Form.UNENCRYPTED),
-        ("s.yaml", "a: [b]", Form.UNENCRYPTED),
-        ("s.yaml", "a: *b", Form.UNENCRYPTED),
-        (".env.dev", "A=b", Form.UNENCRYPTED),
-        ("s.env", "A=ENC[x]\nB=b\nsops_unencrypted_suffix=_u", Form.PARTLY_ENCRYPTED),
-        ("s.env", "A=ENC[x]\nB_u=b\nC=\nsops_unencrypted_suffix=_u", Form.ENCRYPTED),
-        ("s.env", "A=ENC[x]\nB=b\nsops_encrypted_regex=A", Form.ENCRYPTED),
-        ("s.yaml", "a: ENC[x]\n---\nb: ENC[x]", Form.OPAQUE),
-        ("s.env", "version https://git-lfs.github.com/spec/v1\n", Form.OPAQUE),
+        ("s.yaml", "", FileForm.BLANK),
+        ("s.yaml", "\ufeff# none yet\r\n---\r\n", FileForm.BLANK),
+        ("s.json", "{}", FileForm.BLANK),
+        ("s.env", "A=\n", FileForm.BLANK),
+        ("s.yaml", "a: b", FileForm.UNENCRYPTED),
+        ("s.yaml", "a: [b]", FileForm.UNENCRYPTED),
+        ("s.yaml", "a: *b", FileForm.UNENCRYPTED),
+        (".env.dev", "A=b", FileForm.UNENCRYPTED),
+        ("s.env", "A=ENC[x]\nB=b\nsops_unencrypted_suffix=_u", FileForm.PARTLY_ENCRYPTED),
+        ("s.env", "A=ENC[x]\nB_u=b\nC=\nsops_unencrypted_suffix=_u", FileForm.ENCRYPTED),
+        ("s.env", "A=ENC[x]\nB=b\nsops_encrypted_regex=A", FileForm.ENCRYPTED),
+        ("s.yaml", "a: ENC[x]\n---\nb: ENC[x]", FileForm.OPAQUE),
+        ("s.env", "version https://git-lfs.github.com/spec/v1\n", FileForm.OPAQUE),
     ],
 )
 def test_form(name, text, form):

@@ -10,7 +10,7 @@ from nyl.git.history import unpublished_files
 from nyl.git.objects import ObjectReader
 from nyl.git.repository import Repository
 from nyl.project.loading.discovery import Project
-from nyl.project.sops_files import Form, parse_sops_file
+from nyl.project.sops_files import FileForm, parse_sops_file
 from nyl.units.source_tree import SourceTree
 
 
@@ -25,7 +25,7 @@ def clear_text_errors(
     exposed: dict[str, list[str]] = {}
     for file in unpublished_files(repository, tip.commit, published, names):
         form = parse_sops_file(objects.read(file.oid), names[file.path]).form
-        if form in (Form.UNENCRYPTED, Form.PARTLY_ENCRYPTED):
+        if form in (FileForm.UNENCRYPTED, FileForm.PARTLY_ENCRYPTED):
             exposed.setdefault(file.path, []).append(file.commit[:12])
     return (_error(path, commits) for path, commits in exposed.items())
 

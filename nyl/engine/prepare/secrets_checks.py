@@ -15,7 +15,7 @@ from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.resources import Environment
 from nyl.project.secrets import could_be_committed
-from nyl.project.sops_files import Form, SopsFile
+from nyl.project.sops_files import FileForm, SopsFile
 from nyl.units.admission import secret_keys
 
 
@@ -53,7 +53,7 @@ def sops_warnings(
     scope = environment.template or environment.name
     name = config.of(scope).file or ""
     file = SecretsFile(workspace, scope, commit).current
-    if file.form is Form.ABSENT:
+    if file.form is FileForm.ABSENT:
         # The deployment may supply a file that Git does not track, and a commit lacks the files of a submodule.
         path = workspace.folder / name
         if path.exists() or not could_be_committed(path, workspace.repository):
@@ -64,18 +64,18 @@ def sops_warnings(
 def file_warnings(name: str, file: SopsFile, requests: Iterable[SecretRequest]) -> Iterator[Diagnostic]:
     """Warn if a file has clear text, or lacks a requested secret. The warnings quote nothing from the file."""
     quoted = shlex.quote(name)
-    if file.form is Form.UNENCRYPTED:
+    if file.form is FileForm.UNENCRYPTED:
         fix = f"run `sops --encrypt --in-place {quoted}`, and rotate its secrets if you have pushed it"
         yield _warning(Code.SECRET_UNENCRYPTED, f"{name} is not encrypted.", fix)
-    elif file.form is Form.PARTLY_ENCRYPTED:
+    elif file.form is FileForm.PARTLY_ENCRYPTED:
         fix = f"undo the manual edit, repeat it with `sops edit {quoted}`, and rotate the secret if you have pushed it"
         yield _warning(Code.SECRET_UNENCRYPTED, f"{name} has a value that is not encrypted.", fix)
-    elif file.form is Form.ABSENT:
+    elif file.form is FileForm.ABSENT:
         if units := sorted({request.unit for request in requests}):
             message = f"{name} was not found, but these units request secrets: {enumerated(units)}"
             fix = f"create it with `sops edit {quoted}`, or correct `secrets.file` in nyl.toml"
             yield _warning(Code.SECRET_MISSING, message, fix)
-    elif file.form is not Form.OPAQUE:
+    elif file.form is not FileForm.OPAQUE:
         for key, units in _unmet(file, requests).items():
             message = f"{name} has no value for {key}, which these units request: {enumerated(units)}"
             yield _warning(Code.SECRET_MISSING, message, f"set it with `sops edit {quoted}`")

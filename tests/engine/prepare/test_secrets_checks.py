@@ -11,7 +11,7 @@ from nyl.engine.model.requests import Selection, ValidateRequest
 from nyl.engine.prepare.secrets_checks import SecretRequest, file_warnings
 from nyl.engine.prepare.workspace import project_secrets
 from nyl.project.secrets import secret_values
-from nyl.project.sops_files import Form, SopsFile, parse_sops_file
+from nyl.project.sops_files import FileForm, SopsFile, parse_sops_file
 from tests.engine.projects import workspace
 from tests.engine.rules.tables import table
 from tests.support.tools import tool
@@ -38,19 +38,19 @@ def project(world):
 @table(
     "form, entries, requests, codes",
     {
-        "present": (Form.ENCRYPTED, {"token": "ENC[x]"}, TOKEN, []),
-        "missing": (Form.ENCRYPTED, {}, TOKEN, [MISSING]),
-        "missing for two units": (Form.ENCRYPTED, {}, [*TOKEN, SecretRequest("db", "token")], [MISSING]),
-        "a mapping": (Form.ENCRYPTED, {"token.id": "ENC[x]"}, TOKEN, [MISSING]),
-        "empty": (Form.ENCRYPTED, {"token": ""}, TOKEN, [MISSING]),
-        "empty on purpose": (Form.ENCRYPTED, {"token": ""}, [SecretRequest("web", "token", True)], []),
-        "unknown keys": (Form.OPAQUE, {}, TOKEN, []),
-        "blank": (Form.BLANK, {}, TOKEN, [MISSING]),
-        "blank and unused": (Form.BLANK, {}, [], []),
-        "absent": (Form.ABSENT, {}, TOKEN, [MISSING]),
-        "absent and unused": (Form.ABSENT, {}, [], []),
-        "unencrypted": (Form.UNENCRYPTED, {"c4nary": "c4nary"}, [], [UNENCRYPTED]),
-        "edited manually": (Form.PARTLY_ENCRYPTED, {"token": "c4nary"}, TOKEN, [UNENCRYPTED]),
+        "present": (FileForm.ENCRYPTED, {"token": "ENC[x]"}, TOKEN, []),
+        "missing": (FileForm.ENCRYPTED, {}, TOKEN, [MISSING]),
+        "missing for two units": (FileForm.ENCRYPTED, {}, [*TOKEN, SecretRequest("db", "token")], [MISSING]),
+        "a mapping": (FileForm.ENCRYPTED, {"token.id": "ENC[x]"}, TOKEN, [MISSING]),
+        "empty": (FileForm.ENCRYPTED, {"token": ""}, TOKEN, [MISSING]),
+        "empty on purpose": (FileForm.ENCRYPTED, {"token": ""}, [SecretRequest("web", "token", True)], []),
+        "unknown keys": (FileForm.OPAQUE, {}, TOKEN, []),
+        "blank": (FileForm.BLANK, {}, TOKEN, [MISSING]),
+        "blank and unused": (FileForm.BLANK, {}, [], []),
+        "absent": (FileForm.ABSENT, {}, TOKEN, [MISSING]),
+        "absent and unused": (FileForm.ABSENT, {}, [], []),
+        "unencrypted": (FileForm.UNENCRYPTED, {"c4nary": "c4nary"}, [], [UNENCRYPTED]),
+        "edited manually": (FileForm.PARTLY_ENCRYPTED, {"token": "c4nary"}, TOKEN, [UNENCRYPTED]),
     },
 )
 def test_warnings_about_a_file(form, entries, requests, codes):
