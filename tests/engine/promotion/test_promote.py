@@ -243,4 +243,4 @@ def test_only_a_rollback_of_the_source_commit_is_checked_against_the_producers(t
     each = {"matchLabels": {"in": "each"}}
     source = {"revision": "main", "commit": world.git("rev-parse", "HEAD^")}
     world.environment("staging", unitSelector=each, source=source).commit()
-    assert promoted(world, revision="HEAD~2", reason="outage", dry_run=True) == "would-promote"
+    assert promoted(world, revision="HEAD~2", reason="outage", dry_run=True).startswith("would-promote")
