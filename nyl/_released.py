@@ -231,7 +231,7 @@ def comment(inputs: ActionInputs, markdown: str, around: Surroundings, *, create
 
     Without `create`, only an existing comment is updated.
     """
-    _comment(inputs, lambda number: markdown, lambda text, previous: text, around, create)
+    _comment(inputs, lambda number: markdown, around, create)
 
 
 def refs_named(repository: Repository, names: Sequence[str]) -> dict[str, str]:

@@ -94,5 +94,5 @@ def test_a_preview_with_an_assumed_input_names_it_instead_of_promising_no_change
         UnitReport("app", "OpenTofu", Action.BLOCKED, may_run=True, preview=preview, changes=changes, resources=())
     )
     for text in (comment_text(report, CONTEXT), report_text(report)):
-        assert all(part in text for part in ("spec.variables.image", "in-place updates and creations run"))
+        assert all(part in text for part in ("spec.variables.image", "may make other changes"))
         assert not any(part in text for part in ("no changes", "no resource changes"))
