@@ -42,7 +42,7 @@ def test_the_steps_of_every_upgrade(world: World, release: str, update_exits: in
     world.nyl(*printed("plan", "dev"))
     assert world.ran() == []
 
-    world.nyl(*printed("reconcile", "dev", "seed"), "--approve", "seed")
+    world.nyl(*printed("reconcile -e", "dev", "seed"), "--approve", "seed")
     assert world.ran() == ["seed"]
 
 

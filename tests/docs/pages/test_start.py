@@ -54,7 +54,7 @@ def test_service_is_built_once_tested_and_rolled_back(tmp_path: Path) -> None:
     assert output.count("prod/deploy: executed") == 3
     assert "NYL-PROMOTE-RERUN" in output
     assert "The rollback runs these scripts again in prod: deploy." in output
-    assert "fix: run `nyl reconcile -e prod` to roll back" in output
+    assert "fix: run `nyl reconcile -e prod --no-destroy` to roll back" in output
 
 
 def test_concepts_example_runs_its_unit_again_and_needs_approval_only_in_prod(tmp_path: Path) -> None:
