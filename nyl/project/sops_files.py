@@ -21,6 +21,7 @@ _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 _UNENCRYPTED = "unencrypted"
 _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 """Matches a line that is neither a comment nor only punctuation."""
+_CONFLICT = re.compile(r"^<{7} .*^>{7} ", re.MULTILINE | re.DOTALL)
 _INI_BLOCK = re.compile(r'""".*?"""', re.DOTALL)
 
 
@@ -34,6 +35,8 @@ class FileForm(Enum):
     UNENCRYPTED = auto()
     PARTLY_ENCRYPTED = auto()
     """A value was written into an encrypted file without SOPS."""
+    CONFLICTED = auto()
+    """It has Git's conflict markers. Any two edits conflict, because each one changes the MAC."""
     OPAQUE = auto()
     """Its keys are unknown, because it is a Git LFS pointer or has YAML that only SOPS reads, such as a merge key."""
 
@@ -82,6 +85,8 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
     if SOPS_MARKER not in text:
         has_value = any(values.values()) if values else _CONTENT.search(text)
         form = FileForm.UNENCRYPTED if has_value else FileForm.BLANK
+    elif _CONFLICT.search(text):
+        form = FileForm.CONFLICTED
     elif not values:
         form = FileForm.OPAQUE
     elif _has_clear_value(entries, values.get(f"{metadata}unencrypted_suffix")):

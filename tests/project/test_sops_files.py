@@ -66,6 +66,8 @@ def test_invalid_file_has_no_entries():
         ("s.env", "A=ENC[x]\nB=b\nsops_unencrypted_suffix=_u", FileForm.PARTLY_ENCRYPTED),
         ("s.env", "A=ENC[x]\nB_u=b\nC=\nsops_unencrypted_suffix=_u", FileForm.ENCRYPTED),
         ("s.env", "A=ENC[x]\nB=b\nsops_encrypted_regex=A", FileForm.ENCRYPTED),
+        ("s.yaml", "<<<<<<< HEAD\na: ENC[x]\n=======\na: ENC[y]\n>>>>>>> main\n", FileForm.CONFLICTED),
+        ("s.env", "<<<<<<< HEAD\r\nA=ENC[x]\r\n=======\r\nA=ENC[y]\r\n>>>>>>> main\r\n", FileForm.CONFLICTED),
         ("s.yaml", "a: ENC[x]\n---\nb: ENC[x]", FileForm.OPAQUE),
         ("s.env", "version https://git-lfs.github.com/spec/v1\n", FileForm.OPAQUE),
     ],

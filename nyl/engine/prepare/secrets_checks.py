@@ -70,6 +70,9 @@ def file_warnings(name: str, file: SopsFile, requests: Iterable[SecretRequest]) 
     elif file.form is FileForm.PARTLY_ENCRYPTED:
         fix = f"undo the manual edit, repeat it with `sops edit {quoted}`, and rotate the secret if you have pushed it"
         yield _warning(Code.SECRET_UNENCRYPTED, f"{name} has a value that is not encrypted.", fix)
+    elif file.form is FileForm.CONFLICTED:
+        fix = f"restore one side's version from Git, and repeat the other side's change with `sops edit {quoted}`"
+        yield _warning(Code.SECRET_MISSING, f"{name} has a merge conflict, so sops cannot decrypt it.", fix)
     elif file.form is FileForm.ABSENT:
         if units := sorted({request.unit for request in requests}):
             message = f"{name} was not found, but these units request secrets: {enumerated(units)}"

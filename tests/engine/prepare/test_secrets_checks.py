@@ -45,6 +45,7 @@ def project(world):
         "empty": (FileForm.ENCRYPTED, {"token": ""}, TOKEN, [MISSING]),
         "empty on purpose": (FileForm.ENCRYPTED, {"token": ""}, [SecretRequest("web", "token", True)], []),
         "unknown keys": (FileForm.OPAQUE, {}, TOKEN, []),
+        "a merge conflict": (FileForm.CONFLICTED, {}, TOKEN, [MISSING]),
         "blank": (FileForm.BLANK, {}, TOKEN, [MISSING]),
         "blank and unused": (FileForm.BLANK, {}, [], []),
         "absent": (FileForm.ABSENT, {}, TOKEN, [MISSING]),
