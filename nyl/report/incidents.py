@@ -64,6 +64,9 @@ def precautions(incident: Incident) -> list[str]:
         sentences.append("The rollback has not finished.")
     if incident.undone > 1:
         sentences.append(f"The rollback undoes the last {incident.undone} deployments.")
+    if incident.rotated:
+        keys = enumerated(f"`{key}`" for key in incident.rotated)
+        sentences.append(f"The rollback uses the new value of {keys}. If that is wrong, revert the rotation instead.")
     if incident.needs_import:
         sentences.append("Make sure that the interrupted run's runner has stopped.")
     if incident.retried:

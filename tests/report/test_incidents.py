@@ -60,6 +60,12 @@ def test_a_pending_rotation_is_the_first_advice() -> None:
         assert text.index("A rotated secret") < text.index(PROMOTE.line)
 
 
+def test_a_rollback_names_the_secrets_that_it_does_not_restore() -> None:
+    report = status(replace(PROMOTED, rotated=("token",)))
+    for text in ("".join(terminal_chunks(report)), markdown_text(report, WORKFLOWS), html_text(report)):
+        assert "The rollback uses the new value of" in " ".join(text.split())
+
+
 def test_the_extent_and_the_progress_of_a_rollback_are_stated() -> None:
     text = markdown_text(status(replace(PROMOTED, undone=3, is_unfinished=True)), WORKFLOWS)
     assert "The rollback has not finished. The rollback undoes the last 3 deployments." in text

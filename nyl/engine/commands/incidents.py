@@ -12,6 +12,7 @@ from nyl.engine.model.results import AttestationStatus, EnvironmentReport, Incid
 from nyl.engine.prepare.derived.edges import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.rules.decision import DecisionStatus
@@ -64,6 +65,7 @@ def with_incident(
     if target is None:
         return _with_rotation_first(replace(section, incident=incident)) if has_failed else section
     incident = _with_commands(invocation, prepared, ledger, incident, target)
+    incident = replace(incident, rotated=_rotated_secrets(invocation, prepared, ledger, failing))
     diagnostics = tuple(with_rollback_commit(diagnostic, incident) for diagnostic in section.diagnostics)
     return _with_rotation_first(replace(section, incident=incident, diagnostics=diagnostics))
 
@@ -96,6 +98,21 @@ def _with_commands(
     conditions = failed_executions(ledger, target.units)
     retried = [name for name, condition in conditions.items() if _needs_retry(prepared.units.get(name), condition)]
     return with_rollback(incident, target, prepared.environment, promoted, retried)
+
+
+def _rotated_secrets(
+    invocation: Invocation, prepared: PreparedEnvironment, ledger: Ledger, units: Iterable[str]
+) -> tuple[str, ...]:
+    """Return the keys whose version in the SOPS file differs from that in a unit's receipt."""
+    rotated = set[str]()
+    for name in units:
+        observed = ledger.observed_of(name)
+        if observed is None or observed.receipt is None or not observed.receipt.secret_versions:
+            continue
+        deployed = observed.receipt.secret_versions
+        current = SecretsFile(invocation.workspace, prepared.name).current.versions(deployed)
+        rotated |= {key for key, version in current.items() if version != deployed[key]}
+    return tuple(sorted(rotated))
 
 
 def _with_rotation_first(section: EnvironmentReport) -> EnvironmentReport:

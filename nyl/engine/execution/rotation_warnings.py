@@ -62,6 +62,7 @@ class PendingRotation(Struct, frozen=True):
         message = self._message
         if self.redeploys and (reasons := list(self._reasons())):
             message += f". `secrets.redeploy` does not run them, because {' and '.join(reasons)}."
+            message += " A unit that runs for another reason still receives the new value."
         return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, environment)
 
     def promoted_warning(self) -> Diagnostic:

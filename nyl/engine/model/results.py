@@ -210,6 +210,8 @@ class Incident(Struct, frozen=True):
     """The number of commits that were deployed after `last_complete`, including the failed one."""
     is_unfinished: bool = False
     """Whether the rollback has run, but left units waiting."""
+    rotated: tuple[str, ...] = ()
+    """The secrets that have changed since a failing unit last succeeded. A rollback does not restore them."""
 
 
 class PromotionSummary(Struct, frozen=True):

@@ -10,6 +10,7 @@ from nyl.core.structs import replace
 from nyl.engine.commands import deployment_history, incidents
 from nyl.engine.model.results import AttestationReport, AttestationStatus, EnvironmentReport, Result, UnitReport
 from nyl.engine.prepare.sources import Source
+from nyl.project.sops_files import SopsFile
 from nyl.state.model import commit_message as trailer
 from nyl.state.model.documents import Attempts, EnvironmentRecord, LifecycleState, PendingChange
 from tests.engine.builders import (
@@ -291,6 +292,14 @@ def test_the_rollback_retries_a_unit_that_would_not_run_again(incident, declared
 
 def test_forward_only_units_are_listed(incident):
     assert incident(after_v1().fail(), unit("db", forwardOnly=True), unit("web")).forward_only == ("db",)
+
+
+@pytest.mark.parametrize(("deployed", "rotated"), [("oldold", ("token",)), ("newnew", ())])
+def test_a_secret_that_changed_since_the_failing_unit_succeeded_is_listed(incident, monkeypatch, deployed, rotated):
+    file = SopsFile({"token": "ENC[AES256_GCM,data:x,iv:newnew,tag:x]"})
+    monkeypatch.setattr(incidents, "SecretsFile", lambda *_: SimpleNamespace(current=file))
+    runs = after_v1().fail().observe("web", condition=failed(), receipt=receipt(secret_versions={"token": deployed}))
+    assert incident(runs).rotated == rotated
 
 
 def unstarted(runs, commit):

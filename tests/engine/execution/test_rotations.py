@@ -266,7 +266,7 @@ def test_a_held_unit_withholds_the_rotation(checkout):
     run = Run(checkout("new", redeploy=True), held, ran_with(OLD, "web"), units=[reader(), reader("web")])
     (warning,) = run.plan()
     assert run.redeployed() == []
-    assert warning.message.endswith("because db is held.")
+    assert "because db is held." in warning.message
     assert warning.fix.startswith("resume db first")
 
 
@@ -281,7 +281,9 @@ def test_a_script_is_named_for_as_long_as_it_withholds_the_rotation(checkout):
 def test_an_unmerged_rotation_runs_no_unit(commits, checkout):
     run = Run(checkout("new", main="old", redeploy=True), ran_with(OLD), source=Source(commits["old"]))
     assert run.redeployed() == []
-    assert "the default branch" in run.plan()[0].message
+    (warning,) = run.plan()
+    assert "the default branch. A unit that runs for another reason still receives the new value." in warning.message
+    assert warning.fix.startswith("merge the new value into the default branch first")
 
 
 @pytest.mark.parametrize(("follows", "expected"), [(None, ["db"]), (PROMOTED, [])])
