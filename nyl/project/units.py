@@ -98,6 +98,7 @@ def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclarati
 SCRIPT_KIND = "Command"
 """The kind whose effects nyl can neither plan nor track."""
 TERRAFORM_KINDS = ("Terraform", "OpenTofu")
+IMAGE_KIND = "OciImage"
 PUBLICATION_KIND = "KubernetesPublication"
 DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
 """A field that nyl adds to a Terragrunt unit's spec, for each dependency without a unit in its environment or spec.

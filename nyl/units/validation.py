@@ -19,7 +19,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.masking import Masker, RunnerValues, has_url_password, mask_address, revealed_secrets
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
-from nyl.project.units import OutputDeclaration
+from nyl.project.units import TERRAFORM_KINDS, OutputDeclaration
 from nyl.state.model.attestations import AttestationResult, declared_names
 from nyl.units.context import UnitContext
 from nyl.units.driver import Driver, RecoveryPolicy, ResolvedUnit
@@ -199,7 +199,7 @@ def public_plan(
 
     def public_address(address: object) -> str:
         # Only a string key in a Terraform address can come from a variable. The rest is in the module's source.
-        is_literal = unit.kind in ("Terraform", "OpenTofu") and '"' not in str(address)
+        is_literal = unit.kind in TERRAFORM_KINDS and '"' not in str(address)
         return mask_address(writable(address), masker, None if is_literal else runner_values)
 
     sections = (PlanSection(SectionKind(each.kind), int(each.lines)) for each in plan.sections)

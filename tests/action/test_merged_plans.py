@@ -139,7 +139,7 @@ def test_a_bots_comment_covers_no_loss_of_data(branch: Branch, capfd) -> None:
     ],
 )
 def test_only_routine_changes_need_no_person(kind: str, shown: ShownUnit, is_kept: bool) -> None:
-    assert Destruction(shown, frozenset(), kind=kind).routine(shown) == (shown if is_kept else ShownUnit())
+    assert Destruction(shown, frozenset(), kind=kind).without_data_loss(shown) == (shown if is_kept else ShownUnit())
 
 
 def test_only_the_tokens_comment_for_the_final_head_and_this_project_counts(branch: Branch, world: World) -> None:

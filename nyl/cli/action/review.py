@@ -109,7 +109,7 @@ class Destruction(Struct, frozen=True):
         kept = (each for each in shown.resources if each.action is not ResourceAction.REPLACE or each.address in same)
         return replace(shown, resources=tuple(kept))
 
-    def routine(self, shown: ShownUnit) -> ShownUnit:
+    def without_data_loss(self, shown: ShownUnit) -> ShownUnit:
         """Drop a displayed teardown, and the changes that `--no-destroy` would stop."""
         if shown.action == Action.TEARDOWN:
             return ShownUnit()
@@ -120,7 +120,7 @@ class Destruction(Struct, frozen=True):
         """Return the replacements that `--no-destroy` allows. Stopping at them would keep a failed release live."""
         if self.kind not in TERRAFORM_KINDS or self.changes.action == Action.TEARDOWN:
             return ShownUnit()
-        allowed = self.routine(self.changes).resources
+        allowed = self.without_data_loss(self.changes).resources
         return ShownUnit(resources=tuple(change for change in allowed if change.action is ResourceAction.REPLACE))
 
 
@@ -233,10 +233,10 @@ class MergedPlans:
         shown = wanted.matching(displayed, section.replacements.get(unit, Replacements()))
         if shown != displayed:
             _log_rejection(request, unit, "it showed a replacement with other values")
-        routine = wanted.routine(shown)
-        if routine != shown and self._is_unattended(request):
+        harmless = wanted.without_data_loss(shown)
+        if harmless != shown and self._is_unattended(request):
             _log_rejection(request, unit, "a bot opened and merged the pull request, and no person approved it")
-            return routine
+            return harmless
         return shown
 
     def _is_outdated(self, request: PullRequest, unit: str, commits: Sequence[str], index: int) -> bool:

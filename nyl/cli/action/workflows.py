@@ -21,6 +21,7 @@ from nyl.project.scaffold.github_workflows import job_environments, uses_ghcr
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, github_files, tool_warnings
 from nyl.project.scaffold.workflow_templates import PREVIEW_ENVIRONMENT, PREVIEW_WORKFLOW, Usage
 from nyl.project.scaffold.workflow_updates import Update, apply_update, plan_update, retired_pins
+from nyl.project.units import TERRAFORM_KINDS
 from nyl.report.terminal import lines, one_line
 from nyl.units.driver import Capability
 
@@ -53,7 +54,7 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
         stages=max(1, stage_count(settings.stages, environments, check.dependencies())),
         promotes=bool(project.promotion_paths),
         verifies=any(Capability.VERIFY in unit.driver.capabilities(unit.rendered.spec) for unit in units),
-        caches_providers=may_cache and any(unit.rendered.kind in ("OpenTofu", "Terraform") for unit in units),
+        caches_providers=may_cache and any(unit.rendered.kind in TERRAFORM_KINDS for unit in units),
         release_branches=_release_branches(workspace),
         previews="deploy" if project.templates else "remove" if (workspace.root / PREVIEW_WORKFLOW).exists() else None,
         environments=tuple(sorted(environments)),

@@ -37,7 +37,7 @@ from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
-from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT, parse_transition
+from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT, has_source_override
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.lease import dead_runs as ended_runs
 from nyl.state.model.lease import unrecorded_breaks
@@ -175,7 +175,7 @@ def _may_be_rolling_back(survey: Survey, report: EnvironmentReport, access: Stat
         return True
     if record.source_commit == survey.prepared.source.commit:
         return False
-    return "sourceOverride" in parse_transition(access.message(survey.snapshot.desired_commit)).summary
+    return has_source_override(access.message(survey.snapshot.desired_commit))
 
 
 def _head_is_unpublished(invocation: Invocation, name: str) -> bool:

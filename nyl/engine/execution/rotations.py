@@ -25,13 +25,12 @@ from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
 from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
 from nyl.project.resources import EnvironmentSource
-from nyl.project.units import is_forward_only
+from nyl.project.units import IMAGE_KIND, is_forward_only
 from nyl.state.model.documents import Condition, ConditionState, ObservedUnit, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.admission import secret_keys
 from nyl.units.driver import RecoveryPolicy
 
-_IMAGE_KIND = "OciImage"
 _REMINDER = timedelta(days=30)
 """How long after the file's last edit a one-off script is named, in an environment that deploys nothing."""
 
@@ -138,7 +137,7 @@ class Rotations:
         desired = self._snapshot.desired.get(unit.name)
         if desired is not None and desired.hold is not None:
             return Response.HELD
-        if unit.rendered.kind == _IMAGE_KIND:
+        if unit.rendered.kind == IMAGE_KIND:
             return Response.IGNORES
         if recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE:
             return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE

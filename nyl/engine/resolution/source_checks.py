@@ -13,7 +13,6 @@ NYL-SOURCE-SUPERSEDED in three places:
 `check_source` performs the first two checks before any unit is resolved. --source skips all three.
 """
 
-import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, cached_property
@@ -48,12 +47,10 @@ from nyl.git.partial_clones import fetch_trees
 from nyl.git.shallow import boundary
 from nyl.git.worktree.status import base_of
 from nyl.project.resources import Environment, EnvironmentSource
-from nyl.state.model.commit_message import OPERATION
+from nyl.state.model.commit_message import OPERATION, has_source_override
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState
 from nyl.state.model.snapshot import RunRef, StateSnapshot, former_names
 from nyl.state.store import StateStore
-
-_OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
 
 
 class CheckoutSource(Struct, frozen=True):
@@ -134,7 +131,7 @@ class Deployed:
             return False
         message = self._access.message(transition)
         # `nyl recover` records an interrupted run's commit, which is no better known after the import.
-        return _OVERRIDE.search(message) is not None or f"{OPERATION}: recover" in message.splitlines()
+        return has_source_override(message) or f"{OPERATION}: recover" in message.splitlines()
 
 
 def check_source(
@@ -349,7 +346,7 @@ def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: Sta
             return True
     path = f":(top,literal){access.paths.environment}"
     message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", path).stdout
-    return _OVERRIDE.search(message.decode(errors="replace")) is not None
+    return has_source_override(message.decode(errors="replace"))
 
 
 def _declares(prepared: PreparedEnvironment, desired: DesiredUnit) -> bool:

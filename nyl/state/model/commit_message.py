@@ -34,6 +34,7 @@ _RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "nul
 _UNSAFE = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
 _TRAILER = re.compile(r"([A-Za-z][A-Za-z0-9-]*): (.*)")
+_SOURCE_OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
 _UNIT_RESULT = re.compile(r"^  (.+?): (\{.*\})$", re.MULTILINE)
 
 
@@ -103,6 +104,11 @@ def unit_results(message: str) -> dict[str, Mapping[str, Any]]:
         with suppress(ValueError):
             results[json.loads(name) if name.startswith('"') else name] = json.loads(entry)
     return results
+
+
+def has_source_override(message: str) -> bool:
+    """Return whether --source selected the commit of the run that wrote a message."""
+    return _SOURCE_OVERRIDE.search(message) is not None
 
 
 def _inline_json(value: object) -> str:
