@@ -257,6 +257,10 @@ class RootModule:
         required = [name for name, variable in self.module.variables.items() if "default" not in variable.settings]
         return sorted(name for name in required if self._value(name, UNKNOWN) is UNKNOWN)
 
+    def is_assigned(self, name: str) -> bool:
+        """Return whether a variable file or the spec certainly gives an input variable its value."""
+        return UNKNOWN not in options(self._variables.value(name, UNKNOWN))
+
     @property
     def state(self) -> str | None:
         """The name by which other units refer to the module's state."""
@@ -337,6 +341,10 @@ class WrappedModule(RootModule):
         if self._passes_variables:
             value = either([value, ANY])
         return super()._value(name, self._copied.value(name, value))
+
+    def is_assigned(self, name: str) -> bool:
+        """Include the unit's variable files, but not `inputs`, which the runner's `TF_VAR_` variables override."""
+        return super().is_assigned(name) or UNKNOWN not in options(self._copied.value(name, UNKNOWN))
 
     @cached_property
     def _passes_variables(self) -> bool:

@@ -1,0 +1,202 @@
+"""Find the input variables that a repository's own jobs pass to Terraform, and that a generated unit would lack.
+
+This is a text search. It does not determine which job runs which module, and it never keeps a literal value, which
+could be a secret.
+"""
+
+import codecs
+import json
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Location
+from nyl.project.github_settings import GitHubSettings
+from nyl.project.scaffold.workflow_check import LOCAL_ACTION
+from nyl.project.scaffold.workflow_templates import WORKFLOWS
+from nyl.units.admission import requested_variables
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.configuration import SUFFIXES
+from nyl.units.terraform.discovery import AdoptionProblem, RootModule, source_files
+from nyl.units.terraform.layouts import atlantis
+from nyl.units.terraform.layouts.deployments import RootDeployment
+
+_GITHUB_FILE = re.compile(r"\.github/(workflows/[^/]+|(.+/)?action)\.ya?ml")
+_MAKEFILE = re.compile(r"(GNUm|[Mm])akefile|.+\.mk")
+_GENERATED = (*WORKFLOWS, f"{posixpath.normpath(LOCAL_ACTION)}/")
+_COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_ENVIRONMENT_VARIABLE = re.compile(r"""(?P<quote>["']?)(?<![\w.])TF_VAR_(?P<name>\w+(?:-\w+)*)""")
+_OPTION = re.compile(
+    r"""(?<![\w-])--?var(?:=|["']?[\s,\\]+(?:-\s+)?)\\?(?P<quote>["']?)(?P<name>\w[\w-]*)(?==)""",
+)
+"""The option's argument can follow on the next line, or as the next item of a YAML list."""
+_ASSIGNMENT = re.compile(r"""["']?[ \t]*(?:[?+:]*=|:[ \t]+[^\s#])""")
+_REFERENCE = r"\$\{\{\s*(?P<source>(?:secrets|vars)\.[A-Za-z_][A-Za-z0-9_]*)\s*\}\}"
+_YAML_VALUE = re.compile(rf"""["']?[ \t]*:\s+(?P<quote>["'])?{_REFERENCE}(?(quote)(?P=quote)|(?:[ \t]+#.*|[ \t]*)$)""")
+_SHELL_VALUE = re.compile(rf"""=(?P<quote>["']?){_REFERENCE}(?P=quote)(?:[\s;]|["']?$)""")
+_QUOTED_SHELL_VALUE = re.compile(rf"""={_REFERENCE}["'](?:[\s;,\]]|["']?$)""")
+"""The rest of an argument whose quote opens before the name."""
+_SETTINGS = {"secrets": "secrets", "vars": "variables"}
+"""The key in [github] for each of GitHub's contexts."""
+_MAX_LOCATIONS = 3
+
+
+class JobVariable(Struct, frozen=True):
+    """One occurrence of `TF_VAR_name` or `-var name=`."""
+
+    name: str
+    location: Location
+    is_option: bool
+    is_assignment: bool
+    """False if the line only mentions the variable, as `export TF_VAR_name` does."""
+    source: str | None
+    """`secrets.NAME` or `vars.NAME`, if that is the whole value."""
+
+
+def find_job_variables(path: str, content: bytes) -> list[JobVariable]:
+    """Return the variables in a workflow, a Makefile or `atlantis.yaml`, in the order of their lines."""
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+    text = re.sub(r"\r\n?", "\n", content.decode(encoding, errors="replace"))
+    text = _COMMENT_LINE.sub("", text)
+    matches = [*_ENVIRONMENT_VARIABLE.finditer(text), *_OPTION.finditer(text)]
+    found = []
+    for match in sorted(matches, key=re.Match.start):
+        rest = text[match.end() :].partition("\n")[0]
+        shell_value = _QUOTED_SHELL_VALUE if match["quote"] else _SHELL_VALUE
+        value = _YAML_VALUE.match(rest) or shell_value.match(rest)
+        variable = JobVariable(
+            match["name"],
+            Location(path, text.count("\n", 0, match.end()) + 1),
+            is_option=match.re is _OPTION,
+            is_assignment=_ASSIGNMENT.match(rest) is not None,
+            source=value["source"] if value else None,
+        )
+        found.append(variable)
+    return found
+
+
+def job_variables(tree: SourceTree, deployment: RootDeployment) -> list[JobVariable]:
+    """Return the variables of the jobs that may run a deployment."""
+    found = tree.remember(_read_jobs, _read_jobs)
+    return [each for path, variables in found.items() if _may_run(tree, path, deployment) for each in variables]
+
+
+def _read_jobs(tree: SourceTree) -> dict[str, list[JobVariable]]:
+    files = filter(_defines_jobs, source_files(tree))
+    return {path: found for path in files if (found := find_job_variables(path, tree.read(path) or b""))}
+
+
+def _defines_jobs(path: str) -> bool:
+    if _GITHUB_FILE.fullmatch(path):
+        return not path.startswith(_GENERATED)
+    return path in atlantis.FILE_NAMES or _MAKEFILE.fullmatch(posixpath.basename(path)) is not None
+
+
+def _may_run(tree: SourceTree, path: str, deployment: RootDeployment) -> bool:
+    if path in atlantis.FILE_NAMES:
+        # Without a problem, the unit already has every argument of its project's workflow.
+        return deployment.project is None or bool(deployment.problems)
+    directory = posixpath.dirname(path)
+    if PurePosixPath(deployment.directory).is_relative_to(directory):
+        return True
+    is_in_another_module = any(file.endswith(SUFFIXES) for file in tree.files(directory, recursive=False))
+    return not is_in_another_module
+
+
+def review_job_variables(
+    found: Sequence[JobVariable],
+    instances: Mapping[str, RootModule],
+    spec: Mapping[str, Any],
+    defaults: Mapping[str, Any],
+    github: GitHubSettings,
+) -> Iterator[AdoptionProblem]:
+    """Yield the problems of a unit that lacks some of the variables. `instances` has its module by environment."""
+    effective = {**defaults, **spec}
+    lacking: dict[str, list[JobVariable]] = {}
+    overridden: dict[str, list[JobVariable]] = {}
+    for environment, root in instances.items():
+        received = requested_variables(effective, github.passed(environment))
+        for name in sorted(root.module.variables.keys() - effective.get("variables", {}).keys()):
+            occurrences = _occurrences(found, name, root.module.variables)
+            if not root.is_assigned(name):
+                if occurrences and f"TF_VAR_{name}" not in received:
+                    lacking[name] = occurrences
+            elif options := [each for each in occurrences if each.is_option]:
+                overridden[name] = options
+
+    sources = {name: source for name in lacking if (source := _github_source(name, lacking[name]))}
+    if sources:
+        listed = _listed({name: lacking[name] for name in sources})
+        problem = f"Your jobs set variables from GitHub that the unit does not receive: {listed}."
+        yield AdoptionProblem(problem, _lines_to_paste(sources, spec, defaults, github))
+    if others := {name: occurrences for name, occurrences in lacking.items() if name not in sources}:
+        fix = (
+            "if those jobs run this module, copy the values to spec.variables; for a secret, export TF_VAR_<name> in "
+            "nyl's jobs and list it in spec.env.passthrough"
+        )
+        yield AdoptionProblem(f"Your jobs set variables that the unit does not receive: {_listed(others)}.", fix)
+    if overridden:
+        fix = (
+            "if those jobs run this module, copy the values to spec.variables; for a secret, remove it from the "
+            "variable file, export TF_VAR_<name> in nyl's jobs and list it in spec.env.passthrough"
+        )
+        yield AdoptionProblem(f"Your jobs override the unit's values with -var: {_listed(overridden)}.", fix)
+
+
+def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
+    """Return a variable's assignments, or else its mentions. Some jobs convert upper-case names to lower case."""
+    similar = (each for each in found if each.name.lower() == name.lower())
+    own = [each for each in similar if each.name == name or each.name not in declared]
+    return [each for each in own if each.is_assignment] or own
+
+
+def _github_source(name: str, occurrences: Sequence[JobVariable]) -> str | None:
+    """Return the source on which all jobs agree. Otherwise, one environment could get the secret of another."""
+    is_valid_in_settings = name.isidentifier() and name.isascii()
+    sources = {(each.source or "").lower() for each in occurrences}
+    return occurrences[0].source if is_valid_in_settings and len(sources) == 1 else None
+
+
+def _listed(variables: Mapping[str, Sequence[JobVariable]]) -> str:
+    entries = []
+    for name, occurrences in sorted(variables.items()):
+        locations = list(dict.fromkeys(str(each.location) for each in occurrences))
+        omitted = len(locations) - _MAX_LOCATIONS
+        more = f" and {omitted} more" if omitted > 0 else ""
+        entries.append(f"{name} ({', '.join(locations[:_MAX_LOCATIONS])}{more})")
+    return ", ".join(entries)
+
+
+def _lines_to_paste(
+    sources: Mapping[str, str], spec: Mapping[str, Any], defaults: Mapping[str, Any], github: GitHubSettings
+) -> str:
+    variables = {f"TF_VAR_{name}": source for name, source in sorted(sources.items())}
+    # With `optional`, a job that lacks the secret would plan with the module's default.
+    line = f"passthrough: [{', '.join(variables)}]"
+    if "env" in spec:
+        fix = f"add `{line}` under spec.env"
+    elif "env" in defaults:
+        fix = f"copy the default env from nyl.toml to spec.env, and add `{line}` there"
+    else:
+        fix = f"add `env: {{{line}}}` under spec"
+    new = {name: source for name, source in variables.items() if name not in github.passed()}
+    if not new:
+        return fix
+    settings = " and ".join(f"`{setting}`" for setting in _settings(new))
+    return f"{fix}; add {settings} under [github] in nyl.toml; if nyl's workflows exist, run `nyl update github`"
+
+
+def _settings(variables: Mapping[str, str]) -> Iterator[str]:
+    """Yield the lines of [github] that export the variables from their sources."""
+    for context, key in _SETTINGS.items():
+        entries = []
+        for name, source in variables.items():
+            own_context, _, name_on_github = source.partition(".")
+            if own_context == context:
+                entries.append(name if name.upper() == name_on_github.upper() else f"{name}={name_on_github}")
+        if entries:
+            yield f"{key} = {json.dumps(entries)}"

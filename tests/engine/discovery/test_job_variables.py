@@ -1,0 +1,144 @@
+"""The variables that a repository's own jobs pass, and the review comments about them."""
+
+from typing import Any
+
+import pytest
+
+from nyl.engine.discovery.job_variables import find_job_variables, job_variables, review_job_variables
+from nyl.engine.discovery.terragrunt import TerragruntRoot
+from nyl.project.github_settings import GitHubSettings
+from nyl.units.terraform.discovery import AdoptionProblem, RootModule
+from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment
+from tests.units.terraform.analysis.test_input_discovery import tree_of
+
+WORKFLOW = ".github/workflows/deploy.yml"
+SECRET = "TF_VAR_user: ${{ secrets.USER }}\n"
+MODULE = {"app/main.tf": 'variable "user" { default = null }\nvariable "tag" {}\n'}
+
+
+def reviews(
+    files: dict[str, str], defaults: dict[str, Any] | None = None, github: GitHubSettings | None = None, **spec: Any
+) -> list[AdoptionProblem]:
+    tree = tree_of(MODULE | files)
+    module = TerragruntRoot if "app/terragrunt.hcl" in files else RootModule
+    instances = {"dev": module(tree, "app", "tofu", (defaults or {}) | spec)}
+    found = job_variables(tree, RootDeployment("app"))
+    return list(review_job_variables(found, instances, spec, defaults or {}, github or GitHubSettings()))
+
+
+@pytest.mark.parametrize(
+    ("line", "source"),
+    [
+        ("TF_VAR_user: ${{ secrets.A }}  # the analyst", "secrets.A"),
+        ("""env: {"TF_VAR_user": '${{vars.A}}', B: c}""", "vars.A"),
+        ("TF_VAR_user: ${{ secrets.TF_VAR_OTHER }}", "secrets.TF_VAR_OTHER"),
+        ('echo "TF_VAR_user=${{ secrets.A }}" >> $GITHUB_ENV', "secrets.A"),
+        ("TF_VAR_user=${{ secrets.A }} tofu plan", "secrets.A"),
+        ('tofu plan -var="user=${{ secrets.A }}" -out plan', "secrets.A"),
+        ("tofu plan --var user='${{ secrets.A }}'", "secrets.A"),
+        ("TF_VAR_user: ${{ secrets.A }} ${{ secrets.B }}", None),
+        ("TF_VAR_user: ${{ secrets.A }},b", None),
+        ("TF_VAR_user: ${{ secrets.A || 'b' }}", None),
+        ("TF_VAR_user: ${{ secrets.callers-name }}", None),
+        ('tofu plan -var "user=${{ secrets.A }} b"', None),
+        ("""tofu plan -var 'user="${{ secrets.A }}"'""", None),
+        ("export TF_VAR_user ?= $(USER)", None),
+        ("name: TF_VAR_user", None),
+        ('extra_args: ["-var", "user=$USER"]', None),
+        ("- -var\n- user=a", None),
+        ("tofu plan -var \\\n  user=a", None),
+    ],
+)
+def test_a_source_is_known_only_if_it_is_the_whole_value(line: str, source: str | None) -> None:
+    assert [(each.name, each.source) for each in find_job_variables("f", line.encode())] == [("user", source)]
+
+
+@pytest.mark.parametrize("line", ["  # TF_VAR_user: a", "-var-file user=a", "--env-var user=a", "MY_TF_VAR_user=a"])
+def test_comments_and_similar_options_set_no_variable(line: str) -> None:
+    assert not find_job_variables("f", line.encode())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252", "utf-16"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+def test_encodings_and_line_endings_do_not_change_the_result(encoding: str, newline: str) -> None:
+    content = f"# TF_VAR_café\n{SECRET}".replace("\n", newline).encode(encoding)
+    assert [(each.location.line, each.source) for each in find_job_variables("f", content)] == [(2, "secrets.USER")]
+
+
+def test_github_values_come_with_their_location_and_the_lines_to_paste() -> None:
+    [review] = reviews({WORKFLOW: f"{SECRET}TF_VAR_TAG: ${{{{ vars.TF_VAR_TAG }}}}\nTF_VAR_undeclared: a\n"})
+    assert review.problem.endswith(f": tag ({WORKFLOW}:2), user ({WORKFLOW}:1).")
+    assert "`env: {passthrough: [TF_VAR_tag, TF_VAR_user]}` under spec;" in review.fix
+    assert '`secrets = ["TF_VAR_user=USER"]` and `variables = ["TF_VAR_tag"]`' in review.fix
+    assert not review.disables
+
+
+def test_a_literal_value_is_never_repeated() -> None:
+    [review] = reviews({"Makefile": "plan:\n\ttofu plan -var user=correct-horse\n"})
+    assert "user (Makefile:2)" in review.problem
+    assert "correct-horse" not in repr(review)
+
+
+@pytest.mark.parametrize("other", ["TF_VAR_user: ${{ secrets.PROD_USER }}", "TF_VAR_user: admin"])
+def test_jobs_that_disagree_give_no_lines_to_paste(other: str) -> None:
+    [review] = reviews({WORKFLOW: SECRET + other})
+    assert f"user ({WORKFLOW}:1, {WORKFLOW}:2)" in review.problem
+    assert "secrets =" not in review.fix
+
+
+def test_a_line_that_only_reads_the_variable_does_not_disagree() -> None:
+    [review] = reviews({WORKFLOW: f"{SECRET}run: test -n $TF_VAR_user"})
+    assert "TF_VAR_user=USER" in review.fix
+
+
+def test_the_pasted_lines_keep_the_default_env_and_repeat_no_setting() -> None:
+    github = GitHubSettings(secrets={"TF_VAR_user": "USER"})
+    [review] = reviews({WORKFLOW: SECRET}, {"env": {"optional": ["AWS_*"]}}, github)
+    assert review.fix == "copy the default env from nyl.toml to spec.env, and add `passthrough: [TF_VAR_user]` there"
+
+
+def test_a_listed_variable_is_lacking_until_the_jobs_export_it() -> None:
+    defaults = {"env": {"optional": ["TF_VAR_*"]}}
+    assert reviews({WORKFLOW: SECRET}, defaults)
+    assert not reviews({WORKFLOW: SECRET}, defaults, GitHubSettings(secrets={"TF_VAR_user": "USER"}))
+
+
+def test_only_an_option_overrides_a_variable_file() -> None:
+    files = {"app/terraform.tfvars": 'user = "a"'}
+    option = {WORKFLOW: "-var user=${{ secrets.USER }}"}
+    assert not reviews(files | {WORKFLOW: SECRET})
+    assert not reviews(files | option, variables={"user": "b"})
+    [review] = reviews(files | option)
+    assert "remove it from the variable file" in review.fix
+
+
+def test_an_environment_variable_overrides_terragrunts_inputs() -> None:
+    assert reviews({WORKFLOW: SECRET, "app/terragrunt.hcl": 'inputs = { user = "a" }'})
+
+
+@pytest.mark.parametrize(
+    ("path", "is_searched"),
+    [
+        (".github/actions/plan/action.yaml", True),
+        (".github/actions/nyl-setup/action.yml", True),
+        ("app/GNUmakefile", True),
+        ("ops/common.mk", True),
+        ("atlantis.yaml", True),
+        (".github/workflows/nyl-plan.yml", False),
+        (".github/actions/nyl/action.yml", False),
+        ("other/Makefile", False),
+        ("README.md", False),
+    ],
+)
+def test_generated_workflows_and_other_modules_makefiles_are_ignored(path: str, is_searched: bool) -> None:
+    assert bool(reviews({path: SECRET, "other/main.tf": ""})) == is_searched
+
+
+def test_symlinks_are_followed_within_the_repository() -> None:
+    [review] = reviews({"app/Makefile": "->../shared", "shared": "TF_VAR_user=a", "Makefile": "->/missing"})
+    assert "user (app/Makefile:1)" in review.problem
+
+
+def test_an_imported_atlantis_project_ignores_the_workflows_of_other_projects() -> None:
+    tree = tree_of({"atlantis.yaml": "extra_args: [-var, user=a]"})
+    assert not job_variables(tree, RootDeployment("app", project=AtlantisProject("app")))
