@@ -1,11 +1,14 @@
 """`nyl discover`."""
 
+import re
 from typing import Any
 
 import pytest
 import yaml
 
 from nyl.core.text import is_name
+from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW
+from nyl.units.admission import requested_variables
 from nyl.units.terraform.discovery import unit_names
 from tests.support.editors import schema_errors
 from tests.support.worlds.world import World
@@ -127,6 +130,30 @@ def test_existing_files_are_kept_and_invalid_options_write_nothing(world: World)
         "app-eu",
     )
     assert (world.project / "units/app.yaml").read_text() == "mine: true\n"
+
+
+@pytest.mark.slow
+def test_a_module_that_is_copied_to_another_environment_is_named_after_it(world: World) -> None:
+    world.write("envs/dev/net/main.tf", root("dev-net")).write("envs/prod/net/main.tf", root("prod-net"))
+    assert list(discover(world.write("envs/dev/cache/main.tf", root("dev-cache")))) == ["cache", "net"]
+    assert list(discover(world.write("envs/prod/cache/main.tf", root("prod-cache")))) == ["cache-prod"]
+
+
+@pytest.mark.slow
+def test_the_pasted_lines_pass_the_secret_of_an_existing_workflow_to_the_unit(world: World) -> None:
+    world.write("app/main.tf", root("app") + 'variable "analyst" { default = null }\n')
+    world.write(".github/workflows/deploy.yml", "env:\n  TF_VAR_analyst: ${{ secrets.ANALYST }}\n")
+    unit = discover(world, "--kind", "OpenTofu", "-e", "prod")["app"]
+    assert [each["status"] for each in unit["environments"]] == ["review"]
+
+    unit_line, setting, _ = re.findall("`(.+?)`", unit["review"][0]["fix"])
+    edited = unit["yaml"].replace("  env:\n", f"  env:\n    {unit_line}\n")
+    world.write(unit["file"], edited).write("nyl.toml", f"[github]\n{setting}\n")
+    world.nyl("init", "--github", "--plan-only", "--action", "acme/nyl@v1")
+
+    job = yaml.safe_load((world.root / PLAN_WORKFLOW).read_text())["jobs"]["plan"]
+    [name] = requested_variables(yaml.safe_load(edited)["spec"], job["env"])
+    assert (name, job["env"][name]) == ("TF_VAR_analyst", "${{ secrets.ANALYST }}")
 
 
 def test_names_are_valid_and_unique() -> None:

@@ -5,7 +5,7 @@ A problem with one module never fails the command. The module is skipped, or its
 
 import os
 import posixpath
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cached_property, partial
@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.core.text import is_name
 from nyl.engine.commands.validate import file_diagnostics
 from nyl.engine.discovery.environments import (
     assign_environments,
@@ -348,19 +349,18 @@ def _drafts(
     """Give the deployments with one pattern the same unit name and, if possible, the same file."""
     folder = directory_for(workspace, project, Editable.UNIT, [_ANY_NAME])
     taken = {unit.name for unit in project.units}
-    sources = name_sources(deployments)
-    names = unit_names(
-        sources.values(), lambda name: name in taken or os.path.lexists(workspace.root / _file(folder, name))
-    )
     chosen = {(each.pattern, each.environment) for each in wanted}
     families: dict[str, list[RootDeployment]] = defaultdict(list)
     for deployment in new:
         families[deployment.pattern].append(deployment)
+    names = _family_names(
+        deployments, families, lambda name: name in taken or os.path.lexists(workspace.root / _file(folder, name))
+    )
     for pattern, family in families.items():
         is_selected = [(pattern, each.environment) in chosen for each in family]
         if not any(is_selected):
             continue
-        name = names[sources[pattern]]
+        name = names[pattern]
         placements = [placement_in(project, each.environment) for each in family]
         labels = common_labels(placements)
         kinds = {each.kind for each in family if each.kind} or {fallback}
@@ -376,6 +376,26 @@ def _drafts(
                 qualified = f"{name[:31].rstrip('-')}-{str(deployment.environment)[:31].rstrip('-')}"
                 kind = deployment.kind or fallback
                 yield _Draft(deployment, name if is_disjoint else qualified, kind, _file(folder, qualified), placement)
+
+
+def _family_names(
+    deployments: Sequence[RootDeployment],
+    families: Mapping[str, Sequence[RootDeployment]],
+    is_taken: Callable[[str], bool],
+) -> dict[str, str]:
+    """Name the unit of each pattern. The copy of an adopted module is named after its environments, as `cache-prod`."""
+    sources = name_sources(deployments)
+    preferred = unit_names(sources.values(), lambda _: False)
+    available = unit_names(sources.values(), is_taken)
+    names = {pattern: available[source] for pattern, source in sources.items()}
+    sizes = Counter(each.pattern for each in deployments)
+    for pattern, family in families.items():
+        original = preferred[sources[pattern]]
+        is_copy = len(family) < sizes[pattern] and is_taken(original)
+        name = "-".join([original, *sorted(each.environment for each in family if each.environment)])
+        if is_copy and is_name(name) and not is_taken(name) and name not in names.values():
+            names[pattern] = name
+    return names
 
 
 def _extensions(
