@@ -1,15 +1,18 @@
 """The tools and versions that the setup action installs."""
 
+from typing import Any
+
 import pytest
 import yaml
 
 from nyl.project.scaffold.github_workflows import setup_action
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, lacks_tool, lacks_version
+from tests.engine.projects import workspace
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
 
-def declare(world: World, name: str, **spec: str) -> World:
+def declare(world: World, name: str, **spec: Any) -> World:
     unit = resource("units.gitops.nyl/v1", "Terraform", name, {"source": {"path": name}, **spec})
     return world.write(f"units/{name}.yaml", unit).write(f"{name}/main.tf", "")
 
@@ -48,6 +51,63 @@ def test_a_version_file_next_to_a_module_is_installed_and_checked(world: World) 
         assert warning["message"] == f"Unit a requires Terraform 1.6.0, which {SETUP_ACTION} does not install."
 
 
+def constrain(world: World, name: str, constraint: str, **spec: Any) -> World:
+    return declare(world, name, **spec).write(f"{name}/main.tf", f'terraform {{ required_version = "{constraint}" }}')
+
+
+def install(world: World) -> list[str]:
+    world.write(SETUP_ACTION, setup_action(workspace(world.environment()).worktree, [world.root]))
+    return installed(world)
+
+
+@pytest.mark.parametrize(
+    ("constraints", "pinned", "expected"),
+    [
+        ([">= 1.5"], "", ["latest"]),
+        (["~> 1.9.2", ">= 1.9.5, < 2"], "", [">=1.9.5 <1.10.0"]),
+        (["~> 1.9.2"], "1.9.4", ["1.9.4"]),
+        (["~> 1.9.2"], "1.5.7", [">=1.9.2 <1.10.0"]),
+        (["1.5.7", "~> 1.5"], "", ["1.5.7"]),
+        (["1.5.7", ">= 1.9"], "", ["1.5.7", "latest"]),
+        (["1.9.8", "< 1.6"], "", ["1.9.8", "<1.6.0"]),
+        (["~> 1.5.0", "~> 1.9.0"], "", [">=1.9.0 <1.10.0"]),
+        (["~> 1.5.0", "~> 1.9.0"], "1.5.7", ["1.5.7"]),
+    ],
+)
+def test_the_default_version_is_one_that_the_modules_accept(
+    world: World, constraints: list[str], pinned: str, expected: list[str]
+) -> None:
+    for number, constraint in enumerate(constraints):
+        constrain(world, f"unit-{number}", constraint)
+    assert install(world.write(".terraform-version", pinned)) == expected
+
+
+def test_a_called_module_limits_the_version(world: World) -> None:
+    declare(world, "app").write("app/main.tf", 'module "m" { source = "../lib" }\n# required_version = "< 1"\n')
+    world.write("lib/main.tf", 'terraform { required_version = "< 1.8" }\nmodule "cycle" { source = "../app" }\n')
+    assert install(world) == ["<1.8.0"]
+
+
+def test_a_terragrunt_units_module_limits_the_version(world: World) -> None:
+    declare(world, "app", terragrunt=True).write("app/terragrunt.hcl", 'terraform { source = "..//lib" }')
+    assert install(world.write("lib/main.tf", 'terraform { required_version = "< 1.8" }')) == ["<1.8.0"]
+
+
+def test_a_disabled_unit_does_not_downgrade_the_others(world: World) -> None:
+    assert install(constrain(world, "old", "~> 0.12.0", enabled=False)) == [">=0.12.0 <0.13.0"]
+    assert install(declare(world, "app")) == ["latest"]
+
+
+@pytest.mark.slow
+def test_init_explains_conflicting_versions_separate_plans_and_a_private_action(world: World) -> None:
+    constrain(constrain(world.environment().environment("prod"), "old", "~> 1.5.0"), "new", "~> 1.9.0")
+    result = world.nyl("init", "--github", "--plan-only", "--action", "acme/nyl@v1")
+    assert "these units reject: old." in " ".join(result.stderr.split())
+    assert "use the action acme/nyl@v1.\nIf that repository is private" in result.stdout
+    assert "`separate_plans = true`" in result.stdout
+    assert "`separate_plans = true`" in (world.root / SETUP_ACTION).read_text()
+
+
 @pytest.mark.parametrize(
     ("action", "is_lacking"),
     [
@@ -59,6 +119,9 @@ def test_a_version_file_next_to_a_module_is_installed_and_checked(world: World) 
         ("tofu_version: 1.11.5\nrun: mise install opentofu@1.9.1", False),
         ("tofu_version: 1.11.5 # The runners have 1.9.1.", False),
         ("tofu_version: ~1.9.0", False),
+        ('tofu_version: ">=1.9.0 <1.10.0"', False),
+        ('tofu_version: ">=1.9.2 <1.10.0"', True),
+        ('tofu_version: "<1.9.1"', True),
         ("tofu_version: ${{ env.TOFU }}", False),
         ("tofu_version_file: .opentofu-version\ntofu_version: 1.11.5", False),
         ("# tofu_version: latest", False),

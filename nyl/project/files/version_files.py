@@ -1,4 +1,4 @@
-"""Find the default of a unit's `spec.version`: an exact `required_version`, or a file such as `.terraform-version`."""
+"""Find the tool versions that a unit's files allow: `required_version`, or a file such as `.terraform-version`."""
 
 import posixpath
 import re
@@ -8,6 +8,8 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl.project.files.version_constraints import VersionRange
+
 ReadFile = Callable[[str], bytes | None]
 """Returns the content of a file by its path from the repository root, or None if it does not exist."""
 ListFiles = Callable[[str], Iterable[str]]
@@ -15,14 +17,16 @@ ListFiles = Callable[[str], Iterable[str]]
 
 _EXACT = re.compile(r"v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)")
 _COMMENT = re.compile("#.*")
-_REQUIRED_VERSION = re.compile(
+_ATTRIBUTES = re.compile(
     r"""
     "?\brequired_version"?\s*[=:]\s*"(?P<constraint>[^"\n]*)"
+    | "?\bsource"?\s*[=:]\s*"(?P<local_source>\.\.?/[^"\n]*)"
     | "(?:\\.|[^"\\\n])*" | (?:\#|//)[^\n]* | /\*.*?\*/ | <<-?(?P<marker>\w+)\r?\n.*?^\s*(?P=marker)\b
     """,
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
 """The other alternatives skip strings, comments and heredocs."""
+_RELEASES = {"Terraform": VersionRange(), "OpenTofu": VersionRange.parse(">= 1.6.0")}
 
 
 class VersionFile(Struct, frozen=True):
@@ -48,22 +52,26 @@ def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFi
 
 def module_version(kind: str, files: Iterable[str], read: ReadFile) -> VersionFile | None:
     """Return the exact `required_version` of the module in a directory that has these files, unless they disagree."""
-    paths = {path for path in files if not posixpath.basename(path).startswith(".")}
-    loaded = {path for path in paths if path.endswith((".tf", ".tf.json"))}
-    if kind == "OpenTofu":
-        own = {path for path in paths if path.endswith((".tofu", ".tofu.json"))}
-        loaded = own | (loaded - {".tf".join(path.rsplit(".tofu", 1)) for path in own})
-    found = {version: path for path in sorted(loaded) for version in _exact_versions(read(path) or b"")}
+    found = {version: path for path in _loaded_files(kind, files) for version in _exact_versions(read(path) or b"")}
     if len(found) != 1:
         return None
     [(version, path)] = found.items()
     return VersionFile(path, version)
 
 
+def _loaded_files(kind: str, files: Iterable[str]) -> list[str]:
+    paths = {path for path in files if not posixpath.basename(path).startswith(".")}
+    loaded = {path for path in paths if path.endswith((".tf", ".tf.json"))}
+    if kind == "OpenTofu":
+        own = {path for path in paths if path.endswith((".tofu", ".tofu.json"))}
+        loaded = own | (loaded - {".tf".join(path.rsplit(".tofu", 1)) for path in own})
+    return sorted(loaded)
+
+
 def _exact_versions(content: bytes) -> list[str]:
     if b"required_version" not in content:
         return []
-    constraints = (match["constraint"] or "" for match in _REQUIRED_VERSION.finditer(content.decode(errors="replace")))
+    constraints = (match["constraint"] or "" for match in _ATTRIBUTES.finditer(content.decode(errors="replace")))
     return [exact[1] for text in constraints if (exact := _EXACT.fullmatch(text.strip("= ")))]
 
 
@@ -71,12 +79,43 @@ def required_version(kind: str, spec: Mapping[str, Any], folder: str, read: Read
     """Return the version that a unit of the project in `folder` requires, or ''. The spec need not be valid."""
     if "version" in spec:
         return str(spec["version"])
-    source = spec.get("source")
-    if not isinstance(source, Mapping) or source.keys() & {"repository", "repositoryRef"}:
+    directory = _module_directory(spec, folder)
+    if directory is None:
         return ""
-    directory = posixpath.normpath(posixpath.join("/", folder, str(source.get("path", "")))).lstrip("/")
     file = module_version(kind, files_in(directory), read) or nearest_version_file(kind, directory, read)
     return file.version if file else ""
+
+
+def accepted_versions(
+    kind: str, spec: Mapping[str, Any], folder: str, read: ReadFile, files_in: ListFiles
+) -> VersionRange:
+    """Return the releases that a unit's module and the local modules that it calls accept."""
+    accepted = _RELEASES[kind]
+    root = _module_directory(spec, folder)
+    directories = [] if root is None else [root]
+    for directory in directories:  # grows with each module that is called
+        paths = _loaded_files(kind, files_in(directory))
+        if spec.get("terragrunt"):
+            paths.append(posixpath.join(directory, "terragrunt.hcl"))  # for its `source`
+        for path in paths:
+            for match in _ATTRIBUTES.finditer((read(path) or b"").decode(errors="replace")):
+                if match["constraint"]:
+                    accepted &= VersionRange.parse(match["constraint"])
+                elif match["local_source"] and (child := _joined(directory, match["local_source"])) not in directories:
+                    directories.append(child)
+    return accepted
+
+
+def _module_directory(spec: Mapping[str, Any], folder: str) -> str | None:
+    """Return the directory of a unit's module, or None if it is in another repository."""
+    source = spec.get("source")
+    if not isinstance(source, Mapping) or source.keys() & {"repository", "repositoryRef"}:
+        return None
+    return _joined(folder, str(source.get("path", "")))
+
+
+def _joined(directory: str, path: str) -> str:
+    return posixpath.normpath(posixpath.join("/", directory, path)).lstrip("/")
 
 
 def read_file(root: Path, path: str) -> bytes | None:

@@ -11,6 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.project.config import SecretsProviderKind
 from nyl.project.files.trees import WholeTree
+from nyl.project.files.version_constraints import VersionRange
 from nyl.project.files.version_files import ListFiles, ReadFile, list_files, read_file, required_version
 from nyl.project.loading.discovery import Project
 from nyl.project.scaffold.ghcr import IMAGE_KIND, LOGIN_FIX, needs_ghcr_login
@@ -26,6 +27,7 @@ _SETUP_STEPS = {
     "OpenTofu": ("opentofu/setup-opentofu@v2", "tofu_wrapper"),
     "Terraform": ("hashicorp/setup-terraform@v4", "terraform_wrapper"),
 }
+_BOUNDS = re.compile(r"(>=\d+\.\d+\.\d+ )?<\d+\.\d+\.\d+")
 _SUFFIXES = (".yml", ".yaml")
 _THIRD_PARTY = re.compile(r"^[^#]*?(?<![\w./-])(nyl-dev/nyl@[\w./-]+)", re.IGNORECASE)
 """The location that nyl 0.1.0 (4db1baa) wrote."""
@@ -99,11 +101,18 @@ def lacks_tool(files: Mapping[str, str], tool: str) -> bool:
 def lacks_version(action: str, input_name: str, version: str) -> bool:
     """Return whether an action's text installs only other versions, and does not mention this one.
 
-    Without a setup step, or with a range, an expression or a version file, the installed versions are unknown.
+    Without a setup step, or with an expression, a version file or a range that may include this version, the
+    installed versions are unknown.
     """
     installed = _values(action, f"{input_name}(?:_file)?")
-    is_known = bool(installed) and all(map(EXACT_VERSION.fullmatch, installed - {"latest"}))
-    return is_known and not re.search(rf"(?<![\d.]){re.escape(version)}(?![\w-])", action)
+    others = [each for each in installed if _is_outside(each, version)]
+    is_known = bool(installed) and all(map(EXACT_VERSION.fullmatch, installed - {"latest", *others}))
+    return is_known and not re.search(rf"(?<![\d.<]){re.escape(version)}(?![\w-])", action)
+
+
+def _is_outside(installed: str, version: str) -> bool:
+    """Return whether a setup step has a range as nyl writes it, which does not include a version."""
+    return _BOUNDS.fullmatch(installed) is not None and version not in VersionRange.parse(installed.replace(" ", ","))
 
 
 def _read(source: Path | WholeTree, path: str) -> bytes | None:
