@@ -56,8 +56,13 @@ _HEADING = "  # "
 """The prefix of a resource's heading in a plan."""
 _DEPOSED = re.compile(r"^  # (.+) \(deposed object \w+\) will be destroyed$", re.MULTILINE)
 _TARGETED = re.compile(rb"^(?:Warning: |- )Resource targeting is in effect", re.MULTILINE)
-_WARNING = re.compile(r"^Warning: .*?(?=^Warning: |^─{10}|\Z)", re.MULTILINE | re.DOTALL)
-"""The text output has no end marker for a warning. Only another one or a horizontal rule follows it."""
+_AFTER_WARNING = (
+    r"Warning: |─{10}|(?:Terraform|OpenTofu) (?:used the selected providers|will (?:perform|invoke) the following)"
+    r"|No changes\. |Note: (?:Objects have changed outside|This is a partial plan)|Changes to Outputs:|Plan: \d"
+    r"|\S+: (?:Refreshing state|Reading|Preparing import)\.\.\."
+)
+_WARNING = re.compile(rf"^Warning: .*?(?=^(?:{_AFTER_WARNING})|\Z)", re.MULTILINE | re.DOTALL)
+"""A warning has no end marker. Another one or a rule follows it, or the plan if it is about the configuration."""
 _NO_SAVED_PLANS = "Saving a generated plan is currently not supported"
 _SNAPSHOT_SECONDS = 20
 """An apply that takes longer also saves intermediate states, and each raises the serial."""

@@ -103,6 +103,17 @@ def test_a_failed_check_is_a_warning_of_the_plan_and_the_apply(module: Module) -
         assert warning.endswith("Too small.")
 
 
+@pytest.mark.tools
+def test_a_warning_that_precedes_the_plan_does_not_include_it(module: Module) -> None:
+    module.write(
+        LOCAL
+        + 'resource "terraform_data" "a" {}\nresource "terraform_data" "b" { depends_on = ["terraform_data.a"] }\n'
+    )
+    (warning,) = module.planned().warnings
+    assert "Quoted references are deprecated" in warning
+    assert "will be created" not in warning
+
+
 def test_a_line_that_is_not_a_message_of_the_tool_is_rejected() -> None:
     for line in (b"", b"null", b"Applying...", b"{}", b'{"type": "outputs", "outputs": []}', b'{"@message": NaN}'):
         with pytest.raises((ValueError, AttributeError, KeyError)):
