@@ -218,3 +218,12 @@ def test_texts_that_differ_between_environments_stay_text(text: str) -> None:
 
     shown = page(without_shown(comment(dev=[tool_output(text)], prod=[tool_output(f"{text}@you")])))
     assert not shown.live
+
+
+def test_a_waiting_units_row_leaves_its_digest_to_the_details() -> None:
+    digest = f"sha256:{'a' * 64}"
+    detail = f"it would replace a disk; the new digest is {digest}"
+    waiting = unit("db", Result.AWAITING_APPROVAL, detail=detail, change_digest=digest, stop=PLAN_APPROVAL)
+    text = comment_text(reconciled(waiting), CONTEXT)
+    assert "| it would replace a disk |" in text
+    assert f"Digest of this change: `{digest}`" in text
