@@ -23,8 +23,7 @@ from nyl.engine.commands.driver_plans import (
 from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
 from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.moved_repository import moved_repository_warnings
-from nyl.engine.execution.records import RunFacts, step_warnings
+from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import (
@@ -76,6 +75,7 @@ from nyl.engine.rules.teardown import (
     unknown_units,
 )
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
+from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.project.resources import Enforcement, Environment
 from nyl.project.units import UnitAddress
@@ -233,16 +233,13 @@ class _Planner(Struct):
         units = tuple(replace(row, moved_from=survey.ledger.moved_from(row.unit)) for row in units)
         declared = self.invocation.workspace.worktree.environments[name]
         diagnostics = (
-            *prepared.notices,
             *prepared.upgrade_warnings((row.unit for row in units), survey.snapshot),
             *(() if self.request.promotion else unpromoted_values_notice(prepared, declared)),
             *survey.warnings,
-            *step_warnings(prepared, survey.resolutions, survey.ledger),
-            *_at_source(survey, moved_repository_warnings(prepared, survey.resolutions, survey.ledger)),
             *_stop_warnings(survey, units),
             *self._leaving_diagnostics(name, survey, only),
             *_at_source(survey, survey.errors(only)),
-            *_at_source(survey, survey.attestations.diagnostics(units)),
+            *standing_warnings(prepared, survey.resolutions, survey.ledger, units, _source_options(survey)),
             *plan_diagnostics,
             *credential_warnings(self.invocation, survey, units, plan_diagnostics),
             *(each for each in withheld_warnings(self.invocation, survey, units) if each not in plan_diagnostics),
@@ -393,9 +390,12 @@ def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagn
 
 
 def _at_source(survey: Survey, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+    return with_run_options(diagnostics, survey.prepared.name, _source_options(survey))
+
+
+def _source_options(survey: Survey) -> RunOptions:
     source = survey.prepared.source
-    options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
-    return with_run_options(diagnostics, survey.prepared.name, options)
+    return RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
 
 
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:

@@ -14,7 +14,6 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.status_inputs import survey_recorded
-from nyl.engine.execution.moved_repository import moved_repository_warnings
 from nyl.engine.execution.unit_reports import condition_warnings, status_verdict
 from nyl.engine.model.activity import Activity, Approvers, RecentRun
 from nyl.engine.model.events import Step
@@ -33,6 +32,7 @@ from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
+from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
@@ -242,15 +242,15 @@ def _report(survey: Survey, runs: _Runs, *, fails_on_attestations: bool) -> Envi
     deployments = filter(None, (_deployment(survey.ledger.observed_of(unit.unit)) for unit in units))
     attestations = environment_attestation_reports(survey.snapshot, prepared.environment.attestations)
     diagnostics = (
-        *prepared.uncommitted,
         *rename_warnings(survey.ledger, survey.leaving),
         *warnings,
         *survey.ledger.takeover.warnings,
-        *moved_repository_warnings(prepared, survey.resolutions, survey.ledger),
         *(warning for warning in waiting_warnings(name, survey.deletions) if warning.unit not in runs.running),
         *condition_warnings(name, units, source=prepared.declared_source),
         *failed_attestations(name, attestations, ()),
-        *survey.attestations.diagnostics(units, fails=fails_on_attestations),
+        *standing_warnings(
+            prepared, survey.resolutions, survey.ledger, units, fails_on_attestations=fails_on_attestations
+        ),
         *survey.errors(None),
     )
     options = RunOptions(no_destroy=prepared.source.is_promoted_rollback)

@@ -14,7 +14,6 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.attestation_reports import AttestationReports
-from nyl.engine.execution.moved_repository import moved_repository_warnings
 from nyl.engine.execution.records import (
     RunFacts,
     audit_details,
@@ -23,7 +22,6 @@ from nyl.engine.execution.records import (
     drift_repaired,
     fetch_step_files,
     new_artifacts,
-    step_warnings,
     with_secret_ranges,
 )
 from nyl.engine.execution.recreations import recreation_warnings
@@ -56,6 +54,7 @@ from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.takeover import describe_breaks
+from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.transaction import RunDescription, headline, landed_section, summary, trailers
 from nyl.state.model.commit_message import INTERRUPTED_AT
 from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState
@@ -242,9 +241,7 @@ class Conclusion(Struct, frozen=True, dict=True):
         rows = [row for row in self.shown if row.unit not in pending]
         conditions = self._condition_warnings(rows)
 
-        diagnostics = list(self.prepared.notices)
-        diagnostics += self.prepared.upgrade_warnings(self.outcome.dispatched, snapshot)
-        diagnostics += step_warnings(self.prepared, self.resolutions, self.ledger)
+        diagnostics = list(self.prepared.upgrade_warnings(self.outcome.dispatched, snapshot))
         diagnostics += rename_warnings(self.ledger, leaving)
         if leaving:
             diagnostics.append(leaving_warning(environment, leaving, snapshot.desired))
@@ -256,12 +253,16 @@ class Conclusion(Struct, frozen=True, dict=True):
         diagnostics += self.kinds.warnings
         diagnostics += self.ledger.takeover.warnings
         diagnostics += self._with_all_options(conditions)
-        attestations = self._attestations.diagnostics(self.shown, fails=self.fails_on_attestations)
-        diagnostics += self._with_source_options(attestations)
+        diagnostics += standing_warnings(
+            self.prepared,
+            self.resolutions,
+            self.ledger,
+            self.shown,
+            self._source_options,
+            fails_on_attestations=self.fails_on_attestations,
+        )
         recreations = recreation_warnings(self.prepared.units, self.resolutions, self.ledger)
         diagnostics += self._with_source_options(recreations)
-        moved = moved_repository_warnings(self.prepared, self.resolutions, self.ledger)
-        diagnostics += self._with_source_options(moved)
         diagnostics += self._with_source_options(self.warnings)
         if self.only:
             diagnostics += self._with_source_options(former_incarnation_warnings(environment, rows))
@@ -288,12 +289,15 @@ class Conclusion(Struct, frozen=True, dict=True):
 
     def _with_source_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Repeat --source, --worktree and --no-destroy in the fixes, so that following one continues this run."""
+        return with_run_options(diagnostics, self.facts.environment, self._source_options)
+
+    @property
+    def _source_options(self) -> RunOptions:
         source = self.prepared.source
         declared = self.prepared.declared_source
         is_preview = declared is not None and declared.is_preview
         no_destroy = self.limits.no_destroy or source.is_promoted_rollback
-        options = RunOptions(source.override, bool(source.worktree), is_preview=is_preview, no_destroy=no_destroy)
-        return with_run_options(diagnostics, self.facts.environment, options)
+        return RunOptions(source.override, bool(source.worktree), is_preview=is_preview, no_destroy=no_destroy)
 
     @property
     def _reported_details(self) -> dict[str, object]:

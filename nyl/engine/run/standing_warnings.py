@@ -1,0 +1,40 @@
+"""List the warnings that follow from a commit and the recorded state, and that last until someone acts on them.
+
+`plan`, `status` and `reconcile` all show these. A pull request gets no comment for one that its base branch has too.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.engine.execution.attestation_reports import AttestationReports
+from nyl.engine.execution.moved_repository import moved_repository_warnings
+from nyl.engine.execution.records import step_warnings
+from nyl.engine.model.results import UnitReport
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.next_steps import RunOptions, with_run_options
+
+_NO_OPTIONS = RunOptions()
+
+
+def standing_warnings(
+    prepared: PreparedEnvironment,
+    resolutions: Mapping[str, Resolution],
+    ledger: Ledger,
+    rows: Iterable[UnitReport],
+    options: RunOptions = _NO_OPTIONS,
+    *,
+    fails_on_attestations: bool = False,
+) -> tuple[Diagnostic, ...]:
+    """Return the warnings about an environment and the units in `rows`.
+
+    Fixes that run a unit repeat `options`. With `fails_on_attestations`, a failed attestation can be an error.
+    """
+    attestations = AttestationReports(prepared.units, resolutions, ledger)
+    about_state = (
+        *step_warnings(prepared, resolutions, ledger),
+        *moved_repository_warnings(prepared, resolutions, ledger),
+        *attestations.diagnostics(rows, fails=fails_on_attestations),
+    )
+    return (*prepared.notices, *with_run_options(about_state, prepared.name, options))
