@@ -56,7 +56,7 @@ def on_current_base(
         checkout = _checked_out(workspace)
         if checkout is None or not checkout.request.is_open or workspace.is_local:
             return act(workspace)
-        from nyl.engine.commands.base_branch import with_base_work
+        from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
         from nyl.github.checkout import check_base
 
         base = check_base(workspace, checkout.request, checkout.head, may_merge)
@@ -66,6 +66,7 @@ def on_current_base(
             has_pending_work = any(unit.on_base for section in compared.environments for unit in section.units)
             if not (has_pending_work and _enables_deployments(workspace, base)):
                 report = compared
+            report = with_unplanned_roots(workspace, report, base)
         if base and explain:
             report = explain(workspace, report, base)
         return report

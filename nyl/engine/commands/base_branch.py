@@ -1,6 +1,6 @@
-"""Find the work and the warnings in a pull request's plan that its base branch already has."""
+"""Compare a pull request's plan with its base branch, which may already have some of the work and the warnings."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from enum import Enum, auto
 from functools import cache
@@ -9,7 +9,9 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
+from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.discovery.missing_units import missing_unit_warnings
+from nyl.engine.discovery.unplanned_roots import unplanned_root_warnings
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
@@ -22,6 +24,7 @@ from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.run.own_inputs import own_inputs
+from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.project.units import RenderedUnit, UnitAddress
 
 _Prepare = Callable[[str, str], PreparedEnvironment]
@@ -46,7 +49,7 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources) as sources:
         prepare = cache(lambda name, commit: _prepare(workspace, sources, name, commit))
-        report = _with_base_warnings(workspace, report, base, prepare)
+        report = _BaseWarnings(invocation, report, base, prepare).marked(report)
         comparison = _Comparison(invocation, report, base, prepare)
         sections = (_with_spec_changes(workspace, comparison.marked(section), base) for section in report.environments)
         return replace(report, environments=tuple(sections))
@@ -74,53 +77,103 @@ def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, 
     return {name: unit.spec for name, unit in project.render(project.environments[environment]).units.items()}
 
 
-def _with_base_warnings(workspace: Workspace, report: Report, base: str, prepare: _Prepare) -> Report:
+def with_unplanned_roots(workspace: Workspace, report: Report, base: str) -> Report:
+    """Add a warning for each root module that has changed since commit `base`, but has no enabled unit."""
     proposal = workspace.updated_merge or workspace.head
-    has_base = cache(lambda: SourceRemote(workspace).has_commit(base))
-    base_sources = {each.environment: base if each.source == proposal else each.source for each in report.environments}
+    with suppress(NylError):  # the plan reports an invalid project
+        if proposal is not None and SourceRemote(workspace).has_commit(base):
+            planned = [section.environment for section in report.environments]
+            warnings = unplanned_root_warnings(workspace, base, proposal, planned)
+            return replace(report, diagnostics=(*report.diagnostics, *warnings))
+    return report
 
-    @cache
-    def base_version(environment: str) -> PreparedEnvironment | None:
-        source = base_sources.get(environment)
-        with suppress(NylError):
-            if source is not None and environment in workspace.project_at(base).environments:
-                return prepare(environment, source)
-        return None
 
-    def marked(problem: Diagnostic) -> Diagnostic:
+class _BaseWarnings:
+    """Finds the warnings of a plan that the base branch has too."""
+
+    def __init__(self, invocation: Invocation, report: Report, base: str, prepare: _Prepare) -> None:
+        self._invocation = invocation
+        self._workspace = invocation.workspace
+        self._base = base
+        self._prepare = prepare
+        self._proposal = self._workspace.updated_merge or self._workspace.head
+        self._sections = {section.environment: section for section in report.environments}
+        self._has_base = cache(lambda: SourceRemote(self._workspace).has_commit(base))
+        self._version = cache(self._find_version)
+        self._standing = cache(self._find_standing)
+
+    def marked(self, report: Report) -> Report:
+        """Set `on_base` for the report's warnings."""
+        sections = (
+            replace(each, diagnostics=tuple(map(self._marked, each.diagnostics))) for each in report.environments
+        )
+        return replace(report, environments=tuple(sections), diagnostics=tuple(map(self._marked, report.diagnostics)))
+
+    def _marked(self, problem: Diagnostic) -> Diagnostic:
         with suppress(NylError):
-            if problem.severity is Severity.WARNING and has_base():
-                return replace(problem, on_base=_is_on_base(workspace, problem, base, base_version))
+            if problem.severity is Severity.WARNING and self._has_base():
+                return replace(problem, on_base=self._is_on_base(problem))
         return problem
 
-    sections = tuple(replace(each, diagnostics=tuple(map(marked, each.diagnostics))) for each in report.environments)
-    return replace(report, environments=sections, diagnostics=tuple(map(marked, report.diagnostics)))
+    def _is_on_base(self, warning: Diagnostic) -> bool:
+        workspace = self._workspace
+        base = self._base
+        name = warning.environment or ""
+        match warning.code:
+            case Code.UNIT_MISSING:
+                return warning in _missing_unit_warnings(workspace, base)
+            case Code.SECRET_ROTATED:
+                file = SecretsFile(workspace, name, self._proposal)
+                return not file.current.changed_keys(file.at(base))
+            case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
+                # The file comes from the base branch, even if the units come from a promoted commit.
+                prepared = self._version(name)
+                return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
+            case Code.PROMOTION_UNUSED:
+                return _is_among(warning, unused_path_warnings(workspace.project_at(base), name))
+            case Code.PROMOTION_NEEDED:
+                before = workspace.project_at(base).environments.get(name)
+                return before is not None and before.values == workspace.worktree.environments[name].values
+            case Code.ENVIRONMENT_UNKNOWN:
+                return name not in workspace.project_at(base).environments
+        prepared = self._version(name)
+        if prepared is None:
+            return False
+        # The notices need no state, so they come first.
+        return _is_among(warning, prepared.notices) or _is_among(warning, self._standing(name))
+
+    def _find_version(self, environment: str) -> PreparedEnvironment | None:
+        """Return an environment as the base branch deploys it."""
+        section = self._sections.get(environment)
+        if section is None or section.source is None:
+            return None
+        source = self._base if section.source == self._proposal else section.source
+        with suppress(NylError):
+            if environment in self._workspace.project_at(self._base).environments:
+                return self._prepare(environment, source)
+        return None
+
+    def _find_standing(self, environment: str) -> tuple[Diagnostic, ...]:
+        """Return the warnings that follow from the base branch and the state. This runs no fingerprint."""
+        prepared = self._version(environment)
+        section = self._sections[environment]
+        if prepared is None or section.is_new:
+            return ()
+        with suppress(NylError):
+            snapshot = self._invocation.states.store(prepared.environment).read(cached=True)
+            survey, _ = survey_recorded(self._invocation, prepared, snapshot)
+            return (
+                *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
+                *prepared.upgrade_warnings(prepared.units, snapshot),
+                *survey.warnings,
+                *survey.errors(None),
+            )
+        return ()
 
 
-def _is_on_base(
-    workspace: Workspace, warning: Diagnostic, base: str, base_version: Callable[[str], PreparedEnvironment | None]
-) -> bool:
-    name = warning.environment or ""
-    match warning.code:
-        case Code.UNIT_MISSING:
-            return warning in _missing_unit_warnings(workspace, base)
-        case Code.SECRET_ROTATED:
-            file = SecretsFile(workspace, name, workspace.updated_merge or workspace.head)
-            return not file.current.changed_keys(file.at(base))
-        case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
-            # The file comes from the base branch, even if the units come from a promoted commit.
-            prepared = base_version(name)
-            return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
-        case Code.PROMOTION_UNUSED:
-            unused = unused_path_warnings(workspace.project_at(base), name)
-            return any(each.message == warning.message for each in unused)  # the path's line may differ
-        case Code.PROMOTION_NEEDED:
-            before = workspace.project_at(base).environments.get(name)
-            return before is not None and before.values == workspace.worktree.environments[name].values
-        case Code.ENVIRONMENT_UNKNOWN:
-            return name not in workspace.project_at(base).environments
-    prepared = base_version(name)
-    return prepared is not None and warning in prepared.notices
+def _is_among(warning: Diagnostic, others: Iterable[Diagnostic]) -> bool:
+    """Ignore the line, which an unrelated edit can move, and the fix, which repeats the command's options."""
+    return any((each.code, each.unit, each.message) == (warning.code, warning.unit, warning.message) for each in others)
 
 
 def _missing_unit_warnings(workspace: Workspace, commit: str) -> list[Diagnostic]:

@@ -23,6 +23,15 @@ def missing_unit_warnings(
     workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
 ) -> Iterator[Diagnostic]:
     """Yield one NYL-UNIT-MISSING for all the directories that the drivers of `units` report."""
+    analyzed = [unit for unit in units if hasattr(workspace.driver_of(unit), "source_analysis")]
+    if missing := undeclared_directories(workspace, project, tree, analyzed):
+        yield _warning(missing, can_discover=any(map(is_terraform, analyzed)))
+
+
+def undeclared_directories(
+    workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
+) -> dict[str, Location]:
+    """Return the directories that the drivers of `units` could deploy, and that have no unit, even a disabled one."""
     searches = {}
     for unit in units:
         analysis = source_analysis(unit, workspace.driver_of(unit))
@@ -48,8 +57,7 @@ def missing_unit_warnings(
         # A unit may have another directory where it is disabled. Rendering those specs is slow, so it comes last.
         for directory in _all_directories(workspace, sources, project.units):
             missing.pop(directory, None)
-    if missing:
-        yield _warning(missing, can_discover=any(map(is_terraform, searches.values())))
+    return missing
 
 
 def _warning(missing: Mapping[str, Location], *, can_discover: bool) -> Diagnostic:

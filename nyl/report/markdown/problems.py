@@ -17,8 +17,8 @@ from nyl.report.markdown.workflow_hints import Workflow
 from nyl.report.promotions import Record, Table, evidence_table, promotion_diff, promotion_facts, status_table
 from nyl.report.reasons import displayed_severity, is_removed_environment, merged_warnings, reworded
 
-_ENVIRONMENT_CHANGES = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING})
-_SHOWN_SEPARATELY = _ENVIRONMENT_CHANGES | {Code.PLAN_UNITS_LEAVING}
+_ALERTS = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING, Code.ROOT_UNPLANNED})
+_SHOWN_SEPARATELY = _ALERTS | {Code.PLAN_UNITS_LEAVING}
 """Warnings that have a dedicated block."""
 _LONGEST = 2_000
 _FAILURES = frozenset(
@@ -49,8 +49,8 @@ def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
 
 
 def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
-    """Return an alert for removed environments and for new ones that have no state, if any."""
-    warnings = [each for each in _with_severity(diagnostics, Severity.WARNING) if each.code in _ENVIRONMENT_CHANGES]
+    """Return an alert for removed environments, new ones that have no state, and unplanned roots, if any."""
+    warnings = [each for each in _with_severity(diagnostics, Severity.WARNING) if each.code in _ALERTS]
     if not warnings:
         return None
     copies = Counter(warning.message for warning in warnings)

@@ -114,3 +114,31 @@ def test_a_rotation_is_the_work_of_the_pull_request_that_makes_it_run(
     if rotated_on_base:
         base = world.commit()
     assert origins(world.write("nyl.toml", redeploying), base) == {"db": origin, "app": origin}
+
+
+def warnings_on_base(world: World, base: str) -> dict[str, bool]:
+    """Commit the working tree as a pull request, and return whether the base has each of its plan's warnings."""
+    world.write("README.md", "New").commit()
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
+    report = with_base_work(workspace, plan(workspace, PlanRequest(Selection(("dev",)))), base)
+    return {each.code.value: each.on_base for each in report.all_diagnostics}
+
+
+def _with_helper(world: World) -> World:
+    world.environment().write("helper.sh", "true\n").unit("job", arguments=["helper.sh"], teardown=["sh", "helper.sh"])
+    world.initialise().reconcile()
+    return world
+
+
+@pytest.mark.parametrize("is_merged", [True, False])
+def test_a_warning_about_the_state_belongs_to_the_commit_that_causes_it(tmp_path: Path, is_merged: bool) -> None:
+    world = copied(tmp_path, _with_helper)
+    world.write("helper.sh", ": edited\n")
+    base = world.commit() if is_merged else world.git("rev-parse", "HEAD")
+    assert warnings_on_base(world, base) == {"NYL-INPUT-UNTRACKED": is_merged}
+
+
+def test_status_has_the_same_warnings_as_a_plan(tmp_path: Path) -> None:
+    world = copied(tmp_path, _with_helper)
+    world.write("helper.sh", ": edited\n").commit()
+    assert world.report("status").codes == {"NYL-INPUT-UNTRACKED"}

@@ -1,0 +1,193 @@
+"""Report the root modules that a pull request changes, but that nyl does not plan because no enabled unit has them."""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.text import enumerated
+from nyl.engine.discovery.missing_units import undeclared_directories
+from nyl.engine.prepare.content import MAIN
+from nyl.engine.prepare.derived.sources import AnalyzedSources
+from nyl.engine.prepare.inputs import InputReader, select_inputs
+from nyl.engine.prepare.units import CheckedUnit, inputs_of, is_terraform, source_analysis
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.project.templating.units import rendered_unit
+from nyl.project.units import RenderedUnit, UnitDocument
+
+_Files = Mapping[str, str]
+"""Path -> blob ID."""
+
+
+class _Instance(Struct, frozen=True):
+    """A unit as it renders in one environment, whether or not it is enabled there."""
+
+    document: UnitDocument
+    environment: Environment
+    unit: RenderedUnit
+    directory: str
+
+    @property
+    def is_selected(self) -> bool:
+        return self.environment.selects(self.document.labels)
+
+    @property
+    def is_planned(self) -> bool:
+        return self.is_selected and self.unit.enabled
+
+
+class _Changes:
+    """Compares files at a pull request's commit with those at its base."""
+
+    def __init__(self, workspace: Workspace, base: str, commit: str) -> None:
+        self._workspace = workspace
+        self._commits = (base, commit)
+        self._reader = InputReader(workspace.cache, {workspace.repository: workspace.objects})
+
+    def has_directory(self, directory: str) -> bool:
+        return self._workspace.objects.resolve(f"{self._commits[-1]}:{directory}", "") is not None
+
+    def in_directory(self, directory: str) -> set[str]:
+        """Return a directory's changed files, without its subdirectories, which may be other roots."""
+        return _differing(*(self._directory_files(directory, commit) for commit in self._commits))
+
+    def of_unit(self, unit: RenderedUnit) -> set[str]:
+        """Return a unit's changed input files. Raises NylError if the pull request lacks some of its inputs."""
+        base, commit = self._commits
+        after = self._input_files(unit, commit)
+        try:
+            before = self._input_files(unit, base)
+        except NylError:
+            listing = self._workspace.listing(base)
+            before = {path: listing[path].oid for path in after if path in listing}
+        return _differing(before, after)
+
+    def _directory_files(self, directory: str, commit: str) -> _Files:
+        entries = self._workspace.listing(commit).under(directory)
+        return {path: entry.oid for path, entry in entries if posixpath.dirname(path) == directory}
+
+    def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
+        driver = self._workspace.driver_of(unit)
+        inputs = inputs_of(unit, driver)
+        sources = (MAIN, *(source.pointer for source in inputs.sources))
+        contents = dict.fromkeys(sources, self._workspace.content(commit))
+        checked = CheckedUnit(unit, driver, (), frozenset(), frozenset())
+        selection = select_inputs(checked, inputs, contents, self._reader.tree)
+        return {file.path: file.oid for source, file in selection.files if (source, file.path) not in selection.unused}
+
+
+def unplanned_root_warnings(
+    workspace: Workspace, base: str, commit: str, planned: Collection[str]
+) -> Iterator[Diagnostic]:
+    """Yield NYL-ROOT-UNPLANNED for each root that has changed since `base` and lacks an enabled unit.
+
+    `planned` are the environments of the plan that gets the warnings. Raises the errors of the project at `commit`.
+    """
+    project = workspace.project_at(commit)
+    changes = _Changes(workspace, base, commit)
+    instances = list(_instances(workspace, AnalyzedSources.at(workspace, project, commit)))
+    by_directory = defaultdict[str, list[_Instance]](list)
+    for instance in instances:
+        by_directory[instance.directory].append(instance)
+    for directory in filter(changes.has_directory, sorted(by_directory)):
+        by_unit = defaultdict[Location, list[_Instance]](list)
+        for instance in _with_unplanned_changes(by_directory[directory], changes):
+            by_unit[instance.document.location].append(instance)
+        for group in by_unit.values():
+            yield from _disabled_warnings(project, group, planned)
+
+    units = [instance.unit for instance in instances]
+    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+    for directory, location in sorted(undeclared_directories(workspace, project, tree, units).items()):
+        if changes.in_directory(directory):
+            yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
+
+
+def _instances(workspace: Workspace, sources: AnalyzedSources) -> Iterator[_Instance]:
+    """Yield the units whose directories are in the commit itself, and not in a pinned revision."""
+    project = sources.project
+    enabled = {name: project.render_adding(each, Problems()).units for name, each in project.environments.items()}
+    for document in project.units:
+        driver = workspace.kinds.driver(document.api_version, document.kind)
+        kind = workspace.kinds.find(document.api_version, document.kind)
+        if kind is None or not hasattr(driver, "source_analysis"):
+            continue
+        selecting = [each for each in project.environments.values() if each.selects(document.labels)]
+        for environment in selecting or project.environments.values():
+            unit = enabled[environment.name].get(document.name) if selecting else None
+            if unit is None and (spec := project.spec_of(document, environment)):
+                unit = rendered_unit(document, spec, kind)
+            if unit is None:
+                continue
+            analysis = source_analysis(unit, driver)
+            directory = sources.directory(unit)
+            if analysis is not None and analysis.source.revision is None and directory is not None:
+                yield _Instance(document, environment, unit, directory)
+
+
+def _with_unplanned_changes(instances: Sequence[_Instance], changes: _Changes) -> Iterator[_Instance]:
+    """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
+
+    If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
+    """
+    planned = [each for each in instances if each.is_planned]
+    for instance in (each for each in instances if not each.is_planned):
+        try:
+            changed = changes.of_unit(instance.unit)
+        except NylError:
+            # A shared root often lacks the variable file for an environment that does not use it.
+            changed = set() if planned else changes.in_directory(instance.directory)
+        for other in planned:
+            with suppress(NylError):  # its plan reports the error
+                changed = changed and changed - changes.of_unit(other.unit)
+        if changed:
+            yield instance
+
+
+def _disabled_warnings(project: Project, group: Sequence[_Instance], planned: Collection[str]) -> Iterator[Diagnostic]:
+    """Yield the warning about one unit and directory, unless the plan of another environment has it."""
+    first = group[0]
+    document = first.document
+    value = enabled_value(project.spec_text(document))
+    names = intended_environments(value, first.directory, sorted(each.environment.name for each in group))
+    if all(_has_separate_plan(project, name, planned) for name in names):
+        return
+    edits = []
+    if not first.is_selected:
+        labels = project.environments[names[0]].match_labels
+        entries = ", ".join(f'{key}: "{label}"' for key, label in labels.items())
+        edits.append(f"add `{{{entries}}}` to `metadata.labels`")
+    if not first.unit.enabled:
+        edits.append(enabling_edit(value, names))
+    cause = f"unit {document.name} is not enabled in {enumerated(names)}"
+    fix = f"to plan it, check the unit's settings in `{document.location.file}`, then {' and '.join(edits)}"
+    yield _warning(first.directory, cause, fix, document.location)
+
+
+def _has_separate_plan(project: Project, environment: str, planned: Collection[str]) -> bool:
+    follows_branch = project.environments[environment].source == EnvironmentSource()
+    return project.config.github.separate_plans and follows_branch and environment not in planned
+
+
+def _undeclared_warning(directory: str, location: Location, *, can_discover: bool) -> Diagnostic:
+    fix: str = "to plan it, declare a unit for the directory"
+    if can_discover:
+        fix = Sentence("to plan it, run ", command("discover", write=True))
+    return _warning(directory, "it has no unit", fix, location)
+
+
+def _warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
+    message = f"This pull request changes `{directory or '.'}`, but nyl does not plan it, because {cause}."
+    return Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=location)
+
+
+def _differing(before: _Files, after: _Files) -> set[str]:
+    return {path for path, _ in before.items() ^ after.items()}

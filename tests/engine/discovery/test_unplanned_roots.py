@@ -1,0 +1,94 @@
+"""A pull request's changed roots that have no enabled unit."""
+
+from pathlib import Path
+
+import pytest
+
+from nyl.core.clock import SystemClock
+from nyl.engine.discovery.unplanned_roots import unplanned_root_warnings
+from nyl.engine.prepare.workspace import Workspace
+from tests.support.worlds.copies import copied
+from tests.support.worlds.world import World
+
+ROOT = 'terraform {\n  backend "s3" {}\n}\nresource "terraform_data" "main" {}\n'
+EDIT = "# edited\n"
+UNIT = """\
+apiVersion: units.gitops.nyl/v1
+kind: OpenTofu
+metadata: {name: %s}
+spec:
+  %s
+  enabled: '{{ (environment.metadata.name in ["dev"]) | native }}'
+"""
+SHARED = 'source: {path: app}\n  varFiles: ["app/{{ environment.metadata.name }}.tfvars"]'
+
+
+def _adopted(world: World) -> World:
+    """Every unit is enabled only in dev."""
+    world.environment().environment("prod").write("modules/vpc/main.tf", "")
+    for name in ("net", "queue"):
+        world.write(
+            f"units/{name}.yaml", UNIT % (name, f'source: {{path: "{{{{ environment.metadata.name }}}}/{name}"}}')
+        )
+    for root in ("dev/net", "prod/net"):
+        world.write(f"{root}/main.tf", ROOT + 'module "vpc" { source = "../../modules/vpc" }\n')
+    world.write("units/app.yaml", UNIT % ("app", SHARED)).write("app/dev.tfvars", "").write("app/prod.tfvars", "")
+    for root in ("dev/queue", "app", "legacy"):
+        world.write(f"{root}/main.tf", ROOT)
+    world.commit()
+    return world
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> World:
+    return copied(tmp_path, _adopted)
+
+
+def warnings(world: World, planned: tuple[str, ...] = ("dev", "prod")) -> dict[str, str]:
+    """Commit the working tree as a pull request, and return the fix for each root."""
+    base = world.git("rev-parse", "HEAD")
+    head = world.commit(push=False)
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
+    return {each.message.split("`")[1]: each.fix for each in unplanned_root_warnings(workspace, base, head, planned)}
+
+
+@pytest.mark.parametrize(
+    ("file", "root"),
+    [
+        ("prod/net/outputs.tf", "prod/net"),
+        ("prod/queue/main.tf", "prod/queue"),
+        ("modules/vpc/main.tf", "prod/net"),
+        ("app/prod.tfvars", "app"),
+    ],
+)
+def test_a_changed_root_is_named_with_the_edit_that_enables_it(world: World, file: str, root: str) -> None:
+    found = warnings(world.write(file, EDIT))
+    assert list(found) == [root]
+    assert found[root].endswith('.yaml`, then add `"prod"` to the list in `spec.enabled`')
+
+
+def test_changes_that_are_planned_or_in_no_root_are_not_named(world: World) -> None:
+    for file in ("README.md", "prod/README.md", "dev/net/outputs.tf", "app/outputs.tf", "app/dev.tfvars"):
+        world.write(file, EDIT)
+    assert warnings(world) == {}
+
+
+def test_a_deleted_root_needs_no_unit(world: World) -> None:
+    assert warnings(world.remove("prod/net/main.tf").remove("legacy/main.tf")) == {}
+
+
+def test_a_changed_root_without_a_unit_is_named(world: World) -> None:
+    assert warnings(world.write("legacy/outputs.tf", EDIT)) == {"legacy": "to plan it, run `nyl discover --write`"}
+
+
+def test_a_root_that_no_environment_selects_gets_labels(world: World) -> None:
+    for name in ("dev", "prod"):
+        world.environment(name, unitSelector={"matchLabels": {"stage": name}})
+    found = warnings(world.write("dev/net/outputs.tf", EDIT))
+    assert found["dev/net"].endswith('then add `{stage: "dev"}` to `metadata.labels`')
+
+
+@pytest.mark.parametrize(("planned", "roots"), [("dev", []), ("prod", ["prod/net"])])
+def test_with_separate_plans_only_one_comment_names_a_root(world: World, planned: str, roots: list[str]) -> None:
+    world.write("nyl.toml", "[github]\nseparate_plans = true\n").write("prod/net/outputs.tf", EDIT)
+    assert list(warnings(world, (planned,))) == roots
