@@ -24,6 +24,10 @@ _INSTALL = Phrase(
     "install the program",
     in_workflow="install the program in `.github/actions/nyl-setup/action.yml`, or in your own workflow",
 )
+_BY_MESSAGE = {
+    UNREADABLE_SECRETS: "make the secrets readable as the error describes",
+    "No value for required variable": "set the variable in `spec.variables`, `spec.varFiles` or `spec.env`",
+}
 _BY_CATEGORY: dict[str | None, str] = {
     FailureCategory.CREDENTIALS: "set the credentials that the error names",
     FailureCategory.LOCKED: "wait until the lock is released",
@@ -49,8 +53,8 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
         return "install a version that meets `required_version`, and set it in `spec.version` or put it first on PATH"
     if category in (FailureCategory.START, FailureCategory.CREDENTIALS) and NOT_ON_PATH in message:
         return Sentence(_INSTALL)
-    if UNREADABLE_SECRETS in message:
-        return "make the secrets readable as the error describes"
+    if step := next((step for text, step in _BY_MESSAGE.items() if text in message), None):
+        return step
     if category == FailureCategory.OUTPUTS:
         output = _OUTPUT.search(message)
         if kind == "Command" and (output or "outputs file" in message):

@@ -73,7 +73,7 @@ def test_the_readme_leads_from_plans_to_deployments(world, github):
     world.nyl(*init, "--action", f"OWNER/nyl@{'a' * 40}")  # the default of an installation from that URL
     assert len(github_files(world.root)) == 2
     [first] = new_comments(github)
-    assert first.count("| no changes") == 3
+    assert ": no changes\n\n3 units, 3 of them unchanged." in first
     assert "run `nyl init --github`" in first
     assert "state init" not in first + github.log
     world.git("push", "origin", "main")
@@ -186,3 +186,24 @@ def test_the_guides_gate_without_reviewers_keeps_merges_green_and_stops_replacem
     assert not github.dispatch("nyl-promote", path="release")
     assert "nyl-approve" in github.log
     assert (world.tmp / "production.tfstate").read_text() == deployed
+
+
+def test_a_root_that_cannot_be_planned_is_disabled_and_enabled_as_the_comments_say(world, github):
+    world.remove("nyl.toml")
+    for name in ("dev", "prod"):
+        world.write(f"live/{name}/app/main.tf", MODULE % (world.tmp / name))
+    world.write("live/prod/app/size.tf", 'variable "size" {}\n').commit()
+    world.nyl("discover", "--write", "--kind", "OpenTofu")
+    world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    assert not github.propose()
+    assert "set the variable in `spec.variables`" in github.api.comments[-1].body
+    assert 'edit `units/app.yaml` and remove `"prod"` from the list' in github.api.comments[-1].body
+
+    unit = world.root / "units/app.yaml"
+    unit.write_text(unit.read_text().replace('"dev", "prod"', '"dev"'))
+    world.commit()
+    world.remove("live/prod/app/size.tf")
+    [comment] = new_comments(github)
+    assert "changes `live/prod/app`, but nyl does not plan it" in comment
+    assert 'add `"prod"` to the list' in comment
+    assert "No enabled units in `prod`" in comment

@@ -20,12 +20,15 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.enabled_edits import disabling_edit, enabled_value
 from nyl.engine.rules.next_steps import with_rename_step
 from nyl.git.history import recent_commits
 from nyl.github.context import ActionsContext
 from nyl.project.github_settings import GitHubSettings
+from nyl.project.loading.discovery import Project
 from nyl.project.scaffold.existing_workflows import action_commands, form_lacks_environment
 from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.units import UnitDocument
 from nyl.report.reasons import undeclared_environments
 
 _SEARCHED_COMMITS = 100
@@ -52,6 +55,8 @@ def explain_missing_states(workspace: Workspace, report: Report, base: str) -> R
     """Give a pull request onto commit `base` the next step for its environments without a state."""
     if not SourceRemote(workspace).has_commit(base):
         return report
+    sections = (_with_ways_to_disable(workspace.worktree, report, section) for section in report.environments)
+    report = replace(report, environments=tuple(sections))
     existing = set[str]()
     with suppress(NylError):  # the pull request may add the project
         existing = set(workspace.project_at(base).environments)
@@ -69,6 +74,34 @@ def explain_missing_states(workspace: Workspace, report: Report, base: str) -> R
         return _with_warnings(report, partial(_first_deployment_warning, workspace, report))
     report = _compared_with_base(report, existing)
     return _with_warnings(report, partial(_added_environment_warning, workspace, report, existing))
+
+
+def _with_ways_to_disable(project: Project, report: Report, section: EnvironmentReport) -> EnvironmentReport:
+    """Offer to disable the units that cannot be planned. With a state, that would tear them down."""
+    if not section.is_new or section.environment not in project.environments:
+        return section
+    documents = {each.name: each for each in project.selected(project.environments[section.environment])}
+
+    def explained(problem: Diagnostic) -> Diagnostic:
+        document = documents.get(problem.unit or "")
+        if problem.code is not Code.PLAN_FAILED or document is None or not isinstance(problem.fix, Sentence):
+            return problem
+        # The remedy is followed by a `nyl plan` or a reconcile, which would fail without a state.
+        remedy = problem.fix.parts[0]
+        return replace(problem, fix=Sentence(remedy, "; ", _disabling_step(project, report, document)))
+
+    return replace(section, diagnostics=tuple(map(explained, section.diagnostics)))
+
+
+def _disabling_step(project: Project, report: Report, document: UnitDocument) -> str:
+    """Return one edit for all the environments in which the unit fails, because separate ones would conflict."""
+    selecting = [name for name, each in project.environments.items() if each.selects(document.labels)]
+    failures = (each for section in report.environments if section.is_new for each in section.diagnostics)
+    failed = {each.environment for each in failures if (each.code, each.unit) == (Code.PLAN_FAILED, document.name)}
+    failing = [name for name in selecting if name in failed]
+    remaining = [name for name in selecting if name not in failed]
+    edit = disabling_edit(enabled_value(project.spec_text(document)), failing, remaining)
+    return f"to disable the unit in {enumerated(failing)} instead, edit `{document.location.file}` and {edit}"
 
 
 def _compared_with_base(report: Report, existing: Collection[str]) -> Report:

@@ -227,6 +227,8 @@ def _summary(report: Report, outcomes: Sequence[Outcome], pending: Sequence[Outc
     summary += failed_checks_clause(report)
     if removed := sum(map(is_removed_environment, report.diagnostics)):
         summary += f"; {counted(removed, 'environment')} no longer declared"
+    if unplanned := sum(each.code is Code.ROOT_UNPLANNED for each in report.diagnostics):
+        summary += f"; {counted(unplanned, 'changed root')} not planned"
     if report.policy_changes:
         summary += "; policies changed"
     if pending:
@@ -357,12 +359,16 @@ def _mark(unit: UnitReport) -> Mark:
 
 
 def _unchanged_environments(outcomes: Sequence[Outcome], pending: Sequence[Outcome]) -> Block | None:
-    names = [outcome.section.environment for outcome in outcomes if outcome.is_quiet]
-    if not names:
+    quiet = [outcome for outcome in outcomes if outcome.is_quiet]
+    if not quiet:
         return None
-    opening = "This pull request changes nothing in" if pending else "No changes in"
-    text = f"{opening} {enumerated(map(code, names), _MAX_NAMED)}."
-    return Block(Rank.CHANGES, lambda: text, Part.ENVIRONMENTS, len(names))
+    sentences = []
+    if unchanged := environments_of(outcome for outcome in quiet if not outcome.lacks_units):
+        opening = "This pull request changes nothing in" if pending else "No changes in"
+        sentences.append(f"{opening} {enumerated(map(code, unchanged), _MAX_NAMED)}.")
+    if empty := environments_of(outcome for outcome in quiet if outcome.lacks_units):
+        sentences.append(f"No enabled units in {enumerated(map(code, empty), _MAX_NAMED)}.")
+    return Block(Rank.CHANGES, lambda: " ".join(sentences), Part.ENVIRONMENTS, len(quiet))
 
 
 def _origin_block(report: Report, context: MarkdownContext) -> Block | None:

@@ -125,6 +125,12 @@ class Outcome(Struct, frozen=True, dict=True):
         """Whether there are no changes or diagnostics."""
         return not (self.leaving or self.changed or self.section.diagnostics)
 
+    @property
+    def lacks_units(self) -> bool:
+        """Whether the environment has no enabled units. Unlike the rows, the graph is not limited by --unit."""
+        graph = self.section.graph
+        return graph is not None and not graph.nodes
+
     def leaving_words(self, unit: UnitReport) -> str:
         """Return a leaving unit's headline label. Plans use `leaving` regardless of the effect."""
         if is_denied(unit):
@@ -253,7 +259,9 @@ def _counts(labels: Iterable[str]) -> list[str]:
     return [f"{totals[label]} {label}" for label in in_headline_order if totals[label]]
 
 
-def _without_changes(outcomes: Iterable[Outcome]) -> str:
+def _without_changes(outcomes: Sequence[Outcome]) -> str:
+    if outcomes and all(outcome.lacks_units for outcome in outcomes):
+        return "no enabled units"
     units = [unit for outcome in outcomes for unit in outcome.unchanged]
     # A status or a verification never changes anything, so its headline counts what it found.
     is_plan_or_run = any(isinstance(unit.verdict, Action | Result) for unit in units)

@@ -8,73 +8,100 @@ from collections.abc import Collection
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Report, UnitReport
+from nyl.project.units import UnitAddress
 from nyl.report.markdown.budget import Block, Part, Rank
 
-_NEXT_STEP = (
-    "> [!NOTE]\n"
-    "> nyl only plans in this repository, so it deploys nothing when you merge. Check that the plan does not create "
-    "resources that already exist. To deploy with nyl, run `nyl init --github` in a later pull request."
-)
+_ONLY_PLANS = "nyl only plans in this repository, so it deploys nothing when you merge."
+_NEXT_STEP = "To deploy with nyl, run `nyl init --github` in a later pull request."
 
 
 def compared_with_base(report: Report) -> Report:
-    """Show a unit as unchanged if the pull request does not affect it and its plan is empty."""
+    """Show a unit as unchanged if its plan is empty, or if it has none and the pull request does not affect it."""
     if not report.is_plan_only:
         return report
+    idle = _idle_units(report)
     sections = []
     for section in report.environments:
-        idle = _idle_units(report, section.environment)
-        units = tuple(_compared(unit, idle) for unit in section.units)
+        names = {str(address.seen_from(section.environment)) for address in idle}
+        units = tuple(_compared(unit, names, is_first=report.introduces_plans) for unit in section.units)
         sections.append(replace(section, units=units))
     return replace(report, environments=tuple(sections))
 
 
 def next_step_block(report: Report) -> Block | None:
-    """Return the note for the pull request that introduces nyl's plans, if this is the one."""
+    """Return the note for the pull request that introduces nyl's plans, if this is the one.
+
+    `report` is the result of `compared_with_base`.
+    """
     if not report.introduces_plans:
         return None
-    return Block.title(Rank.ERRORS, _NEXT_STEP, Part.WARNINGS)
+    units = [unit for section in report.environments for unit in section.units]
+    is_complete = all(section.source for section in report.environments)
+    sentences = [_ONLY_PLANS]
+    if any(unit.verdict is not Action.NONE for unit in units):
+        sentences.append("Check that the plan does not create resources that already exist.")
+    elif units and is_complete:
+        sentences.append("Every plan is empty, so a deployment would change nothing either.")
+    return Block.title(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 
 
-def _idle_units(report: Report, environment: str) -> set[str]:
-    """Return the unchanged units of all environments, by the names that `environment` uses for them."""
-    names: set[str] = set()
+def _idle_units(report: Report) -> set[UnitAddress]:
+    """Return the unchanged units of all environments. The report lists producers before their consumers."""
+    idle: set[UnitAddress] = set()
     for section in report.environments:
-        prefix = "" if section.environment == environment else f"{section.environment}/"
-        names.update(prefix + unit.unit for unit in section.units if _is_idle(unit))
-    return names
+        names = {str(address.seen_from(section.environment)) for address in idle}
+        for unit in section.units:
+            if _is_idle(unit, names, is_first=report.introduces_plans):
+                idle.add(UnitAddress(unit.unit, section.environment))
+                names.add(unit.unit)
+    return idle
 
 
-def _is_idle(unit: UnitReport) -> bool:
+def _is_idle(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> bool:
     was_examined = unit.plan_error is None and (unit.verdict is not Action.BLOCKED or unit.may_run)
     passes_policies = all(each.result == "pass" for each in unit.policies)
-    has_changes = bool(unit.resources or str(unit.changes or "").strip())
-    return unit.on_base and was_examined and passes_policies and not has_changes
+    if _has_changes(unit) or not (was_examined and passes_policies):
+        return False
+    if unit.on_base:
+        return True
+    # An unchanged unit has no details, and a later pull request may have caused the tool's warnings.
+    if unit.tool_warnings and not is_first:
+        return False
+    return unit.resources is not None and (unit.preview is None or _has_final_preview(unit, idle))
 
 
-def _compared(unit: UnitReport, idle: Collection[str]) -> UnitReport:
+def _has_changes(unit: UnitReport) -> bool:
+    return bool(unit.resources or str(unit.changes or "").strip())
+
+
+def _has_final_preview(unit: UnitReport, idle: Collection[str]) -> bool:
+    """Return whether a unit's preview is its real plan, because no producer changes."""
+    if unit.wait is None or unit.preview is None or unit.preview.assumed or unit.preview.unknown:
+        return False
+    return all(producer in idle for producer in unit.wait.producers)
+
+
+def _compared(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> UnitReport:
     if unit.unit in idle:
         return UnitReport(unit.unit, unit.kind, Action.NONE)
+    reason = _reason(unit, is_first=is_first)
     if unit.verdict is Action.EXECUTE:
-        return replace(unit, reason=_reason(unit))
-    wait = unit.wait
-    preview = unit.preview
-    if wait is None or preview is None:
+        return replace(unit, reason=reason)
+    if unit.wait is None or unit.preview is None:
         return unit
     # Another tool has deployed the unit, so it must not be described as new.
-    unit = replace(unit, wait=replace(wait, has_receipt=True), explanation=None)
-    if preview.assumed or preview.unknown:
+    unit = replace(unit, wait=replace(unit.wait, has_receipt=True), explanation=None)
+    if not _has_final_preview(unit, idle):
         return unit
-    if not all(producer in idle for producer in wait.producers):
-        return unit
-    # No producer changes, so the preview is the unit's real plan.
     unblocked = replace(unit, may_run=False, wait=None, preview=None, stop=None)
-    return replace(unblocked, verdict=Action.EXECUTE, reason=_reason(unit))
+    return replace(unblocked, verdict=Action.EXECUTE, reason=reason)
 
 
-def _reason(unit: UnitReport) -> str:
-    if not unit.on_base:
-        return "changed by this pull request"
-    if unit.plan_error is not None:
+def _reason(unit: UnitReport, *, is_first: bool) -> str:
+    # The first pull request adds every unit, but usually changes none of their files.
+    is_unaffected = unit.on_base or is_first
+    if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"
-    return "its plan is not empty"
+    if unit.on_base or (is_first and _has_changes(unit)):
+        return "its plan is not empty"
+    return "changed by this pull request"
