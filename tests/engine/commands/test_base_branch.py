@@ -142,3 +142,14 @@ def test_status_has_the_same_warnings_as_a_plan(tmp_path: Path) -> None:
     world = copied(tmp_path, _with_helper)
     world.write("helper.sh", ": edited\n").commit()
     assert world.report("status").codes == {"NYL-INPUT-UNTRACKED"}
+
+
+@pytest.mark.slow
+def test_an_attestation_that_a_deployment_left_pending_is_on_the_base(tmp_path: Path) -> None:
+    world = World(tmp_path).environment().unit("db")
+    passes = """echo '{"up": "pass"}' > "$NYL_ATTESTATIONS\""""
+    world.unit("smoke", script=passes, dependsOn=["db"], attestations=[{"name": "up"}], idempotent=False)
+    world.initialise().reconcile()
+    base = world.unit("db", script=": v2").commit()
+    world.reconcile()
+    assert warnings_on_base(world, base) == {"NYL-ATTESTATION-PENDING": True}
