@@ -16,6 +16,8 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import suggest
 
 RESOURCES = "gitops.nyl/v1"
+SAVED_RUN = "SavedRun"
+"""The kind of the file with a run's unpushed results. It is not a declaration."""
 UNITS = "units.gitops.nyl/v1"
 """The API group of the built-in unit kinds."""
 FORMAT = 7

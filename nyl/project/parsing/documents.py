@@ -37,6 +37,7 @@ from nyl.project.resources import (
     KUBERNETES,
     POINTER,
     RESOURCES,
+    SAVED_RUN,
     FileRecord,
     GroupRecord,
     ReleaseRecord,
@@ -184,6 +185,8 @@ class _FileParser:
         """Parse a resource of one of `kinds`. `others` are the API group's remaining kinds, for suggestions."""
         value = parse_text(document.text, self._file, document.line)
         kind = value.get("kind")
+        if (api_version, kind) == (RESOURCES, SAVED_RUN):
+            return  # `gh run download` puts the file for `nyl recover --from-file` into the checkout
         if kind not in kinds:
             raise unknown_kind(kind, api_version, (*kinds, *others), Location(self._file, document.first_line()))
         subject = ValidatedResource(

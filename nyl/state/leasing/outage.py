@@ -28,6 +28,7 @@ from nyl.git.local_refs import list_refs
 from nyl.git.remote.network import write_problem
 from nyl.git.repository import Repository
 from nyl.git.updates import PushResult
+from nyl.project.resources import SAVED_RUN
 from nyl.state.model.coordination import Checkpoint, RunRecord
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.snapshot import RunRef
@@ -45,7 +46,6 @@ _BACKOFF = Backoff(first=2.0, longest=60.0, jitter=(0.75, 1.0))
 _UNREACHABLE = frozenset({Code.REMOTE_UNAVAILABLE, Code.FILE_INACCESSIBLE})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
-_KIND = "SavedRun"
 _REFS = "refs/nyl-saved"
 _FILE_ON_REF = "run.json"
 _RUN_ID = re.compile(r"[0-9a-f-]+")
@@ -75,14 +75,14 @@ class SavedRun(Struct, frozen=True):
             "checkpoints": {unit: to_plain(checkpoint) for unit, checkpoint in run.checkpoints.items()},
             "artifacts": {unit: checkpoint.artifacts for unit, checkpoint in run.checkpoints.items()},
         }
-        return _json({"apiVersion": API_VERSION, "kind": _KIND, "digest": digest_bytes(_json(spec)), "spec": spec})
+        return _json({"apiVersion": API_VERSION, "kind": SAVED_RUN, "digest": digest_bytes(_json(spec)), "spec": spec})
 
     @classmethod
     def decode(cls, content: bytes, origin: str) -> "SavedRun":
         """Parse a file's contents. Raises NYL-RECOVER-REFUSED."""
         try:
             document = json.loads(content)
-            if (document["apiVersion"], document["kind"]) != (API_VERSION, _KIND):
+            if (document["apiVersion"], document["kind"]) != (API_VERSION, SAVED_RUN):
                 raise ValueError(document["kind"])
             spec = document["spec"]
             if document["digest"] != digest_bytes(_json(spec)):

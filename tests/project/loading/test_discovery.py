@@ -19,6 +19,11 @@ def test_directories_and_suffixes_carry_no_meaning(tmp_path: Path) -> None:
     assert [unit.name for unit in project.units] == ["web"]
 
 
+def test_a_downloaded_saved_run_is_not_a_declaration(tmp_path: Path) -> None:
+    saved = '{"apiVersion": "gitops.nyl/v1", "kind": "SavedRun", "spec": {}}'
+    assert list(project_of(tmp_path, {"e.yaml": ENVIRONMENT, "saved-run.json": saved}).environments) == ["dev"]
+
+
 def test_several_documents_of_a_file_are_distinguished(tmp_path: Path) -> None:
     files = {
         "all.yaml": f"# all of it\n---\n{ENVIRONMENT}---\n{UNIT}--- # the other\n{UNIT.replace('web', 'api')}...\n"
