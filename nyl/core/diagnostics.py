@@ -1,12 +1,15 @@
 """Diagnostics and the exceptions that carry them to the CLI."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 from nyl.core.codes import Code
 from nyl.core.exits import Exit, worst
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
+
+_MAX_SUBJECTS = 5
 
 
 class Severity(StrEnum):
@@ -53,6 +56,26 @@ class Diagnostic:
     def subject(self) -> str | None:
         """The unit or location shown in parentheses in the headline."""
         return self.unit or (str(self.location) if self.location else None)
+
+
+def merged_environments(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
+    """Merge the diagnostics that differ only in their environment, such as one typo in a unit that several select."""
+    groups: dict[Diagnostic, dict[str | None, Diagnostic]] = {}
+    for each in diagnostics:
+        key = replace(each, environment="", related=None) if each.environment else each
+        groups.setdefault(key, {}).setdefault(each.environment, each)
+    return [merged(list(group.values())) for group in groups.values()]
+
+
+def merged(group: Sequence[Diagnostic]) -> Diagnostic:
+    """Return the first diagnostic with the subjects of all, such as `dev/web, prod/web`. It is only for display."""
+    first, *others = group
+    if not others:
+        return first
+    if all(each.environment == first.environment for each in others):
+        return replace(first, unit=enumerated(sorted(each.unit or "" for each in group), _MAX_SUBJECTS))
+    subjects = sorted("/".join(filter(None, (each.environment, each.unit))) for each in group)
+    return replace(first, environment=None, unit=enumerated(subjects, _MAX_SUBJECTS))
 
 
 class NylError(Exception):

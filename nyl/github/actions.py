@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from nyl._moved import renamed
-from nyl.core.diagnostics import Diagnostic, Location, Severity
+from nyl.core.diagnostics import Diagnostic, Location, Severity, merged_environments
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.events import Event, OutputEnded, UnitEnded, UnitOutput
@@ -58,7 +58,7 @@ def annotations(diagnostics: Iterable[Diagnostic], ended: Exit, is_file: Callabl
     Warnings that caused the exit code `ended`, such as a failed unit, become errors. `is_file` checks that a location
     is in the repository, since state documents also have locations.
     """
-    distinct = tuple(dict.fromkeys(_escalate(diagnostic, ended) for diagnostic in diagnostics))
+    distinct = merged_environments(_escalate(diagnostic, ended) for diagnostic in diagnostics)
     return chain.from_iterable(
         _of_severity([diagnostic for diagnostic in distinct if diagnostic.severity is severity], is_file)
         for severity in Severity

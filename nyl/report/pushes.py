@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from nyl.core.diagnostics import Severity
+from nyl.core.diagnostics import Severity, merged_environments
 from nyl.core.structs import replace
 from nyl.engine.commands.pre_push import CheckedProject, PushReport
 from nyl.report.terminal import one_line
@@ -18,7 +18,7 @@ _REJECTED = "so the push was rejected (`git push --no-verify` skips this check)"
 
 def push_line(report: PushReport) -> str:
     """Summarize the checked projects and the result."""
-    number = sum(problem.severity is Severity.ERROR for problem in report.problems)
+    number = sum(problem.severity is Severity.ERROR for problem in merged_environments(report.problems))
     problems = "1 problem" if number == 1 else f"{number} problems"
     refused = f"{problems}, {_REJECTED}"
     if report.checked:

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, Severity, merged
 from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
-from nyl.core.text import counted, enumerated
+from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Explanation, Report, UnitReport
 from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, ProducerWait
 
@@ -23,7 +23,6 @@ _POLICY_RESULTS = {"pass": "passed", "fail": "failed", "waived": "failed and was
 _ENFORCEMENTS = {"deny": "denied the plan", "approval": "failed and needs a waiver", "warn": "failed (warning only)"}
 _WITHHELD = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING)
 _NAMED = 3
-_MAX_UNITS = 5
 _MAX_VALUES_LENGTH = 40
 
 
@@ -114,14 +113,7 @@ def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
         is_shared = each.code in _WITHHELD and each.severity is Severity.WARNING and each.unit
         key = replace(each, environment=None, unit=None) if is_shared else each
         groups.setdefault(key, []).append(each)
-    return [_merged(group) if group[1:] else group[0] for group in groups.values()]
-
-
-def _merged(group: Sequence[Diagnostic]) -> Diagnostic:
-    if len({each.environment for each in group}) == 1:
-        return replace(group[0], unit=enumerated(sorted(each.unit or "" for each in group), _MAX_UNITS))
-    subjects = sorted(f"{each.environment}/{each.unit}" for each in group)
-    return replace(group[0], environment=None, unit=enumerated(subjects, _MAX_UNITS))
+    return [merged(group) for group in groups.values()]
 
 
 def pointer_to(text: str, diagnostics: Iterable[Diagnostic]) -> str:

@@ -14,7 +14,7 @@ from typing import TextIO
 
 import click
 
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, Severity, merged_environments
 
 _UNSAFE = re.compile(
     "[\x00-\x1f\x7f-\x9f"  # C0 and C1 controls: escape sequences, carriage returns, line ends
@@ -123,8 +123,8 @@ def diagnostic_text(diagnostic: Diagnostic, *, qualified: bool = False) -> str:
 
 
 def diagnostics_text(diagnostics: Iterable[Diagnostic], *, qualified: bool = False) -> str:
-    """Format distinct diagnostics, separated by blank lines."""
-    return "\n".join(diagnostic_text(diagnostic, qualified=qualified) for diagnostic in dict.fromkeys(diagnostics))
+    """Format distinct diagnostics, separated by blank lines. One that several environments have lists them."""
+    return "\n".join(diagnostic_text(each, qualified=qualified) for each in merged_environments(diagnostics))
 
 
 def _body_rows(line: str) -> list[str]:

@@ -97,6 +97,13 @@ def test_among_several_environments_the_subject_names_its_own() -> None:
     assert "(dev)" in diagnostic_text(warning(environment="dev"), qualified=True)
 
 
+def test_only_diagnostics_that_differ_in_their_environment_alone_are_merged() -> None:
+    subjects = [("prod", "a"), ("dev", "a"), ("dev", "b"), ("dev", None), ("prod", None), (None, None)]
+    text = diagnostics_text([warning(environment=name, unit=unit) for name, unit in subjects], qualified=True)
+    headings = [line.split(" ", 2)[2:] for line in text.splitlines() if line.startswith("warning")]
+    assert headings == [["(dev/a, prod/a)"], ["(dev/b)"], ["(dev, prod)"], []]
+
+
 def test_every_line_of_a_message_is_indented_and_harmless() -> None:
     text = diagnostic_text(warning(message="one\n\x1b[2Jtwo"))
     assert "\n  one\n  \\x1b[2Jtwo\n" in text

@@ -171,13 +171,15 @@ def unknown_producer_error(
         message = f"Unit {consumer.name} depends on {address}, but Environment {target} was not found."
         fix = suggest(target, others, "Environment")
     else:
-        message = f"Unit {consumer.name} depends on {address.unit}, which environment {target} does not select."
+        # Without the environment's name, one typo reads the same in all environments and is printed once.
+        where = "its environment" if address.environment is None else f"environment {target}"
+        message = f"Unit {consumer.name} depends on {address.unit}, which {where} does not select."
         itself = consumer.name if target == environment else None
         candidates = [name for name in known if name != itself]
         fix = did_you_mean(
             address.unit,
             candidates,
-            f"declare unit {address.unit} with labels that match `spec.unitSelector` of {target}",
+            f"declare unit {address.unit} with labels that match `spec.unitSelector` of {where}",
         )
         if owner is not None:
             # A preview that selected the unit would also tear it down.

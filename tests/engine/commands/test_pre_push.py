@@ -59,6 +59,11 @@ def lay(world: World) -> World:
     return world
 
 
+def test_one_mistake_in_two_environments_counts_as_one_problem(world: World) -> None:
+    broken(world.environment("dev").environment("prod")).commit(push=False)
+    assert ": 1 problem," in push_line(checked(world, pushing(world)))
+
+
 @pytest.mark.slow
 def test_git_is_queried_once_for_all_new_refs_at_one_commit(known: World, tmp_path: Path) -> None:
     counts = []
