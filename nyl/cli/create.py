@@ -18,7 +18,7 @@ command = LazyGroup(
         "unit": Entry(__name__, "Add a unit.", function="unit_command"),
     },
     help="Add an environment or a unit to the project.",
-    epilog=examples("nyl create unit network --kind Terraform"),
+    epilog=examples("nyl create unit backup -l app=shop"),
 )
 
 
@@ -42,9 +42,9 @@ def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output
     )
 
 
-@click.command("unit", epilog=examples("nyl create unit network --kind Terraform"))
+@click.command("unit", epilog=examples("nyl create unit backup -l app=shop"))
 @click.argument("name")
-@single_option("--kind", metavar="KIND", default="Command", show_default=True, help="The kind of the unit.")
+@single_option("--kind", metavar="KIND", default="Command", show_default=True, help="Only Command is supported.")
 @label_option
 @output_option
 def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], output: str) -> "Exit":

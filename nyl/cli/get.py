@@ -222,7 +222,8 @@ def runs_command(environments: tuple[str, ...], output: str) -> "Exit":
     from nyl.cli.shared.invocation import list_items
     from nyl.engine.commands.get import list_runs
 
-    return list_items("runs", output, lambda workspace: list_runs(workspace, environments))
+    nothing = "no active runs; see `nyl history` for past runs"
+    return list_items("runs", output, lambda workspace: list_runs(workspace, environments), nothing)
 
 
 @click.command("states", epilog=examples("nyl get states -e staging --limit 5"))

@@ -80,7 +80,7 @@ def test_outputs_and_environments_are_tables(known: World) -> None:
 
 
 def test_an_empty_listing_prints_a_message(known: World) -> None:
-    assert known.nyl("get", "runs").stdout == "no runs\n"
+    assert known.nyl("get", "runs").stdout == "no active runs; see `nyl history` for past runs\n"
     assert known.nyl("get", "artifacts", "-e", "dev").stdout == "no artifacts\n"
 
 

@@ -159,6 +159,9 @@ def test_a_mistake_in_nyl_toml_shows_the_form(text: str, fix: str) -> None:
         ("describe -e dev", "nyl get unit <unit> -e dev"),
         ("init -e dev", "nyl state init -e dev"),
         ("hold -e dev", "--unit UNIT"),
+        ("reconcile --all", "-g <group>"),
+        ("hold --all", "nyl hold --help"),
+        ("secrets", "spec.env.secrets"),
     ],
 )
 def test_a_habit_from_another_tool_gets_a_valid_nyl_command(line: str, answer: str) -> None:
@@ -168,6 +171,15 @@ def test_a_habit_from_another_tool_gets_a_valid_nyl_command(line: str, answer: s
     assert f"`{answer}`" in fix
     for command in re.findall(r"run `nyl ([^`]*?)(?: > \S+)?`", fix):
         _parse(shlex.split(command))
+
+
+def test_one_mistake_is_printed_once_with_its_environments(world: World) -> None:
+    world.environment("dev").environment("prod")
+    world.unit("db", env={"TOKEN": {"secret": "key"}}).unit("web", dependsOn=["cache"])
+    errors = world.nyl("validate", exits=1).stderr
+    assert re.findall(r"(?m)^error \S+ (.*)", errors) == ["(dev/db, prod/db)", "(dev/web, prod/web)"]
+    assert "`secrets: {TOKEN: <key>}`" in errors
+    assert len(world.report("validate", exits=1).diagnostics) == 4
 
 
 def _parse(words: list[str]) -> None:

@@ -205,11 +205,10 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
         return run_operation(act, ReportKind.OPERATION, view, operation, cancellation)
 
 
-def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]]) -> Exit:
-    """Print records as a table, or as `details.<what>` of an OperationReport."""
-    return show(
-        f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, f"no {what}")
-    )
+def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]], nothing: str = "") -> Exit:
+    """Print records as a table, or as `details.<what>` of an OperationReport. `nothing` replaces "no <what>"."""
+    nothing = nothing or f"no {what}"
+    return show(f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, nothing))
 
 
 def show(

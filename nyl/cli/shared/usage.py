@@ -27,6 +27,7 @@ def _by_word(fixes: Mapping[str, str]) -> dict[str, str]:
 
 
 # `{e}` is the command line's selection of environments. `{E}` is exactly one environment.
+# `{path}` is the command.
 _COMMANDS = _by_word(
     {
         "deploy, up, sync, run, install, upgrade": _DEPLOY,
@@ -49,6 +50,8 @@ _COMMANDS = _by_word(
         "import": _HOLD + "import <address> <id>`",
         "unlock": "run `nyl force-unlock{E} --unit <unit> <lock>` for a Terraform lock, or `nyl lease show{e}` for "
         "nyl's lease",
+        "secret, secrets": "request a secret in a unit's `spec.env.secrets`, and choose its provider under `[secrets]` "
+        "in nyl.toml; see the manual's guide Secrets",
         "template": "run `nyl render <file>`",
         "state rm": "remove the unit's declaration, run `nyl reconcile{e}`, then `nyl state forget{E} --unit <unit>`",
         "state mv": "rename the unit, and set its `spec.movedFrom` to the old name",
@@ -68,6 +71,10 @@ _OPTIONS = _by_word(
         "plan refresh-only, reconcile refresh-only": "run `nyl verify{e}`",
         "plan var, plan var-file, plan set, reconcile var, reconcile var-file, reconcile set": _VALUES,
         "plan target, reconcile target, teardown target, verify target": "select the unit with `--unit <unit>`",
+        "reconcile all, verify all": "select the environments with `-e <environment>`, which you can repeat, "
+        "`-l <key>=<value>` or `-g <group>`",
+        "status all, validate all": "remove the option; the command covers all environments by default",
+        "all": "remove the option, and see `{path} --help`",
         "auto-approve, yes, y": "remove the option; nyl does not prompt",
         "env, workspace": "select the environment with `-e <environment>`",
         "json": "use `-o json`",
@@ -98,7 +105,7 @@ def usage_diagnostic(error: click.ClickException, arguments: Sequence[str]) -> D
             break
     if habit:
         one = selection if re.fullmatch(r" -e \S+", selection) else " -e <environment>"
-        return Diagnostic(Code.USAGE, message, habit.format(e=selection, E=one))
+        return Diagnostic(Code.USAGE, message, habit.format(e=selection, E=one, path=path))
     return Diagnostic(Code.USAGE, message, f"{_suggestion(error, context, words)}see `{path} --help`")
 
 

@@ -200,13 +200,16 @@ def _without_empty(value: Mapping[str, Any], schema: Mapping[str, Any]) -> dict[
 
 
 def _unknown_env_fields(spec: Mapping[str, Any], subject: ValidatedResource) -> Iterator[tuple[str, NylError]]:
-    """Reject variables directly under `env`, as other tools accept them, and point to `env.values`."""
+    """Reject variables directly under `env`, as other tools accept them, and point to `values` and `secrets`."""
     env = spec.get("env")
     for name in env if isinstance(env, dict) else ():
         if name not in _ENV_FIELDS:
             pointer = join("/env", name)
             message = f"Unknown field `spec.env.{name}`. Valid fields: {', '.join(_ENV_FIELDS)}."
-            fix = f"to set a variable, move it to `spec.env.values`: `env: {{values: {{{name}: ...}}}}`"
+            fix = (
+                f"move a plain value to `spec.env.values`, as in `values: {{{name}: <value>}}`, "
+                f"and a secret to `spec.env.secrets`, as in `secrets: {{{name}: <key>}}`"
+            )
             if not name.isupper() and (field := nearest(name, _ENV_FIELDS)):
                 fix = f"did you mean {field}?"
             yield pointer, subject.error(pointer, message, fix)
