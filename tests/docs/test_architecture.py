@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[2]
 def test_every_named_module_exists():
     paths = re.findall(r"`(\w+/[\w/]+\.(?:py|json))`", (ROOT / "ARCHITECTURE.md").read_text("utf-8"))
     assert paths
-    assert [path for path in paths if not (ROOT / "nyl" / path).is_file()] == []
+    assert [path for path in paths if not ((ROOT / "nyl" / path).is_file() or (ROOT / path).is_file())] == []
 
 
 def test_public_classes_have_distinct_names():
