@@ -1,4 +1,10 @@
-"""Collect what a promotion's target and all earlier stages have recorded about a version."""
+"""Collect what a promotion's target and all earlier stages have recorded about a version.
+
+A promotion stores a summary of the open failures and rolled-back versions, and later searches stop reading there. A
+stage's whole history is read if no summary applies: in a path's first promotion, for a newly declared attestation,
+after the history was rewritten, and in a rollback to a version that is older than every summary. It is also read while
+a version inherits another commit's failure, because a summary omits the older passes that may have cleared it.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
