@@ -28,7 +28,7 @@ class Document(Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class LifecycleState(StrEnum):
-    """An incarnation's lifecycle state; see "The lifecycle of a unit" in Deletion and holds."""
+    """An incarnation's lifecycle state. `engine/rules/lifecycle.py` has the transitions."""
 
     ACTIVE = "active"
     DELETING = "deleting"

@@ -18,7 +18,7 @@ from nyl.state.model.documents import Deletion, DeletionIntent, DeletionReason, 
 from nyl.units.driver import Driver
 from tests.engine.builders import COMMAND, OTHER_KEY, Estate, desired, observed, provenance, receipt
 
-# Page Deletion and holds, Order: consumers go first, producers follow once nothing uses them.
+# Consumers go first, producers follow once nothing uses them.
 
 
 def needs(**each: str) -> Mapping[str, frozenset[str]]:

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Codes: warnings and fixes for a deletion that waits or left resources."""
+"""Warnings and fixes for a deletion that waits or leaves resources."""
 
 from collections.abc import Callable, Mapping
 

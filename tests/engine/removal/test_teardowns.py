@@ -1,4 +1,4 @@
-"""Page Deletion and holds: deletions of whole runs over a state in memory."""
+"""Teardowns in whole runs, with the state in memory."""
 
 from collections.abc import Mapping
 

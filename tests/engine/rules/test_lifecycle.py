@@ -1,4 +1,4 @@
-"""Page Deletion and holds: the transition table, row by row."""
+"""The transitions of a unit's lifecycle, row by row."""
 
 import pytest
 

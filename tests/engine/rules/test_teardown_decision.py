@@ -1,4 +1,4 @@
-"""Page Deletion and holds: what a run does with a unit that is deleted, as a table of cases."""
+"""Whether a run tears down, retains or releases a removed unit, as a table of cases."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Explicit teardown: what an operator's request makes of recorded units."""
+"""How an explicit teardown request changes the recorded units."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Page Release Inputs, Binding inputs on a target: values of `fromUnit`, as a unit that publishes has them."""
+"""Release inputs that are bound with `fromUnit`, as a publication receives them."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Publication teardown waits: whole runs over a real branch."""
+"""A publication's teardown in whole runs, on a real branch."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Page Deletion and holds: units leave, wait for their teardown, are kept as tombstones, and return."""
+"""Units leave, wait for their teardown, are kept as tombstones, and return."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Explicit teardown and Publication teardown waits."""
+"""Explicit teardowns, and teardowns that wait."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Publication teardown waits: `observe` looks for Applications with kubectl."""
+"""A publication's `observe` teardown looks for its Applications with kubectl."""
 
 from pathlib import Path
 

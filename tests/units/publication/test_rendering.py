@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Publication teardown waits: what a target's settings must be, as a table."""
+"""The target settings that a publication's teardown requires, as a table."""
 
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Publication teardown waits: the two phases over a real branch."""
+"""The two phases of a publication's teardown, on a real branch."""
 
 from collections.abc import Callable
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Page Deletion and holds, Publication teardown waits: what ends a wait, as tables."""
+"""The conditions that end the wait in a publication's teardown, as tables."""
 
 from collections.abc import Mapping
 from datetime import timedelta
