@@ -1,6 +1,5 @@
 """The manual's notification workflow, under act and with a webhook on the loopback interface."""
 
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -74,11 +73,8 @@ def test_the_subject_and_the_runs_name_stay_text(tmp_path: Path, webhook: Webhoo
     assert "sentinel" not in log
 
 
-def test_a_missing_secret_fails_the_job() -> None:
-    """The script runs without act, whose log on a busy machine can lack the output of a step that exits immediately."""
-    [step] = yaml.safe_load(recipe())["jobs"]["notify"]["steps"]
-    ended = subprocess.run(["bash", "-c", step["run"]], env={"PATH": os.defpath}, capture_output=True, check=False)
-    assert (ended.returncode, ended.stdout) == (1, b"::error::Set the repository secret NOTIFY_WEBHOOK_URL.\n")
+def test_a_missing_secret_fails_the_job(tmp_path: Path) -> None:
+    assert "::error::Set the repository secret NOTIFY_WEBHOOK_URL.\n" in notify(tmp_path, FAILED, "", exits=1)
 
 
 @pytest.mark.parametrize(("status", "error"), [(500, "returned error: 500"), (302, "redirects")])

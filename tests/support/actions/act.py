@@ -6,6 +6,7 @@ start of the gated job.
 
 import json
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
@@ -37,10 +38,29 @@ _SCRIPTS = SCRIPTS | {
         [ '${{ inputs.persist-credentials }}' = true ] || rm "$RUNNER_TEMP/auth"
     """,
 }
+_BASH = """\
+#!/bin/bash
+# Only the step itself runs in this wrapper, not the scripts that it starts.
+PATH=${{PATH/"${{0%/*}}:"}}
+bash "$@" && exit
+status=$?
+marker="The process $$ exited with code $status."
+printf '\\n%s\\n' "$marker"
+SECONDS=0
+until grep -qF "$marker" {log} || [ $SECONDS -ge {timeout} ]; do sleep 0.05; done
+exit $status
+"""
+"""A `bash` that delays the exit of a failed step until act has logged the step's output.
+
+act reads a step's terminal to the end only if the step succeeds. Otherwise it closes the terminal immediately, and
+loses the lines and workflow commands that it has not read yet (`HostEnvironment.exec` in act 0.2.87).
+"""
+_TIMEOUT = 600
 
 
 def run_act(tmp: Path, workflow: Path, event: Event, *options: str, cwd: Path, exits: int) -> str:
-    """Run a workflow file without Docker, check act's exit code and return the log."""
+    """Run a workflow file without Docker, check act's exit code and return the complete log."""
+    log = tmp / f"{workflow.stem}.log"
     (tmp / "event.json").write_text(json.dumps(event.payload))
     command = [
         *(tool("act"), event.name, "-W", workflow, "-e", tmp / "event.json"),
@@ -50,15 +70,23 @@ def run_act(tmp: Path, workflow: Path, event: Event, *options: str, cwd: Path, e
         *options,
     ]
     environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text()) | {
-        "PATH": "/usr/bin:/bin",
+        "PATH": f"{_install_bash(tmp / 'act-shell', log)}:/usr/bin:/bin",
         "GOGC": "800",
         "ACT_DISABLE_VERSION_CHECK": "1",
         "DOCKER_HOST": f"unix://{tmp}/none.sock",
     }
-    result = subprocess.run(command, cwd=cwd, env=environ, capture_output=True, text=True, timeout=600)
-    (tmp / f"{workflow.stem}.log").write_text(result.stdout + result.stderr)
-    assert result.returncode == exits, result.stdout + result.stderr
-    return result.stdout
+    with log.open("w") as output:
+        result = subprocess.run(command, cwd=cwd, env=environ, stdout=output, stderr=output, timeout=_TIMEOUT)
+    assert result.returncode == exits, log.read_text()
+    return log.read_text()
+
+
+def _install_bash(directory: Path, log: Path) -> Path:
+    directory.mkdir(exist_ok=True)
+    program = directory / "bash"
+    program.write_text(_BASH.format(log=shlex.quote(str(log)), timeout=_TIMEOUT))
+    program.chmod(0o755)
+    return directory
 
 
 @dataclass
