@@ -18,12 +18,21 @@ from nyl.report.markdown.workflow_hints import workflow_for
 _DESTRUCTIVE_CAUSES = (Cause.UNSEEN, Cause.OUTSIDE_PLAN, Cause.DESTRUCTIVE)
 
 
+def duration_note(*, is_promoted: bool) -> str:
+    """Return the sentences that explain what replaces the chosen commit."""
+    if not is_promoted:
+        return NEXT_MERGE
+    return (
+        "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. The "
+        "environment's next reconcile deploys its promoted commit again. For a lasting rollback, use `nyl-promote`."
+    )
+
+
 def plan_note(commit: str) -> str:
     """Return the note that tells the reviewers what they approve."""
     return (
         f"The next job deploys {code(commit[:12])}. A required reviewer's approval includes this plan's deletions, "
-        "replacements and manual units. Without one, they wait for their digests, as teardowns always do. "
-        f"{NEXT_MERGE}"
+        "replacements and manual units. Without one, they wait for their digests, as teardowns always do."
     )
 
 
@@ -32,7 +41,7 @@ def result_steps(
 ) -> str:
     """Return the ways to continue with the waiting units. `section` is the environment in the reconcile's report."""
     if not waiting:
-        return NEXT_MERGE
+        return ""
     context = replace(context, chosen_revisions={environment: section["source"]})
     deploy = command("reconcile", environment, source=section["source"])
     again = linked_prose(workflow_for(deploy, context))
@@ -49,7 +58,7 @@ def result_steps(
             f"To keep the resources and deploy the rest, run {', then '.join([*steps, again])}. "
             "Resume the held units once you have merged a fix."
         )
-    return joined([*paragraphs, NEXT_MERGE])
+    return joined(paragraphs)
 
 
 def _would_destroy(unit: Mapping[str, Any]) -> bool:
