@@ -219,8 +219,11 @@ def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
     counts = Counter(resource["action"] for resource in unit.get("resources", ()))
     action = "provisional" if "preview" in unit else unit["action"]
     summary = ", ".join([action, *(f"{count} to {verb}" for verb, count in sorted(counts.items()))])
-    identity = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest", "resources")]
-    return summary, _digest(identity)
+    identity = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
+    # The plan of a pull request that adds a type to `routineReplacements` lacks the marks that its merge has.
+    resources = unit.get("resources")
+    unmarked = resources and [{key: each[key] for key in each if key != "routine"} for each in resources]
+    return summary, _digest([*identity, unmarked])
 
 
 def _digest(value: object) -> str:

@@ -34,6 +34,14 @@ def test_added_removed_and_changed_units_are_listed() -> None:
     ]
 
 
+def test_a_replacement_that_has_become_routine_is_no_difference() -> None:
+    def replacing(**marks):
+        unit = {"action": "execute", "resources": [{"address": "task.a", "action": "replace", **marks}]}
+        return plan_record({"environments": {"dev": {"source": "abc", "units": {"app": unit}}}})
+
+    assert not differences(replacing(), replacing(routine=True))
+
+
 def test_a_large_plan_is_compared_as_a_whole() -> None:
     digests = {f"unit{index}": str(index) for index in range(600)}
     comment = with_record("Plan", record(**digests), 200)
