@@ -491,6 +491,8 @@ def _not_started(
             "commit the correction and run ",
             command("teardown", environment, unit=unit, source="HEAD"),
         )
+        if "prepare" in document.resolved_spec:  # --source replaces only the files
+            fix = Sentence(fix, "; to correct `spec.prepare` itself, declare the unit again and deploy it first")
     message = f"the teardown of unit {unit} failed before it destroyed anything, and is still pending: "
     return Diagnostic(Code.UNIT_FAILED, Sentence(message, failure.message), fix, Severity.WARNING, environment, unit)
 

@@ -109,6 +109,19 @@ def test_a_failed_build_reports_its_masked_output_and_is_retried(world):
     assert world.reconcile().verdicts() == {"app": "executed"}
 
 
+def test_a_teardown_whose_build_fails_succeeds_once_the_correction_is_deployed(world):
+    download = world.tmp / "old-url"
+    download.touch()
+    function(world, prepare=f"cat {download} && ./build.sh").initialise().reconcile()
+    download.unlink()
+    world.remove("units/app.yaml").commit()
+    assert "declare the unit again and deploy it first" in world.reconcile("--allow-teardown", exits=3).stdout
+    function(world).commit()
+    world.reconcile()
+    world.remove("units/app.yaml").commit()
+    assert world.reconcile("--allow-teardown").verdicts() == {"app": "removed"}
+
+
 def test_prepare_requires_files(world):
     spec = {"source": {"path": "app"}, "prepare": "make"}
     world.environment().write("app/main.tf", BACKEND)
