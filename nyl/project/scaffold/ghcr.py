@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-IMAGE_KIND = "OciImage"
 LOGIN_STEP = """\
     - uses: docker/login-action@b45d80f862d83dbcd57f89517bcf500b2ab88fb2 # v4.0.0
       with:

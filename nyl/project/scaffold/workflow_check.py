@@ -14,8 +14,8 @@ from nyl.project.files.trees import WholeTree
 from nyl.project.files.version_constraints import VersionRange
 from nyl.project.files.version_files import ListFiles, ReadFile, list_files, read_file, required_version
 from nyl.project.loading.discovery import Project
-from nyl.project.scaffold.ghcr import IMAGE_KIND, LOGIN_FIX, needs_ghcr_login
-from nyl.project.units import RenderedUnit
+from nyl.project.scaffold.ghcr import LOGIN_FIX, needs_ghcr_login
+from nyl.project.units import IMAGE_KIND, RenderedUnit
 
 LOCAL_ACTION = "./.github/actions/nyl"
 SETUP_ACTION = ".github/actions/nyl-setup/action.yml"
