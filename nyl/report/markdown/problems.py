@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.diagnostics import Diagnostic, Severity, merged_environments
 from nyl.core.sentences import parts_of
 from nyl.core.structs import replace
 from nyl.core.text import counted
@@ -31,7 +31,7 @@ _FAILURES = frozenset(
 
 def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     """Return an alert with each error's message and fix, or None without errors."""
-    errors = _with_severity(diagnostics, Severity.ERROR)
+    errors = merged_environments(_with_severity(diagnostics, Severity.ERROR))
     if not errors:
         return None
     opening = f"> [!WARNING]\n> **{counted(len(errors), 'error')}**\n>"
