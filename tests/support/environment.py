@@ -31,7 +31,7 @@ In the quick suite, it has no tools.
 """
 
 QUIET_GIT = Path(__file__).with_name("quiet.gitconfig")
-"""A Git configuration without an identity, which only disables background work."""
+"""A Git configuration without an identity, which only disables background work and compression."""
 
 KEEP_FREED_MEMORY = {"MALLOC_TRIM_THRESHOLD_": str(64 * 1024 * 1024)}
 """By default, glibc shrinks Git's heap after each object that it writes. That causes a fifth of Git's page faults."""
