@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from nyl.git.repository import Repository
 
 
+MERGE_CONFLICT = re.compile(r"^<{7} .*^>{7} ", re.MULTILINE | re.DOTALL)
 SOPS_MARKER = "ENC["
 """Starts each value that SOPS has encrypted. Every SOPS file has one, because its checksum is encrypted too."""
 
@@ -177,7 +178,8 @@ def _sops_error(name: str, exit_code: int, text: str | None) -> NylError:
     if exit_code == _SOPS_KEY_UNAVAILABLE:
         fix = f"set a key, such as `SOPS_AGE_KEY`, that needs no passphrase, because nyl cannot prompt; {see_error}"
         return unavailable(f"sops has no usable key for {name}", fix)
-    if problem := _SOPS_INTEGRITY_ERRORS.get(exit_code):
+    has_conflict = text is not None and MERGE_CONFLICT.search(text)
+    if problem := ("conflict markers" if has_conflict else _SOPS_INTEGRITY_ERRORS.get(exit_code)):
         fix = f"restore the file from Git, and repeat the change with `sops edit`; {see_error}"
         return unavailable(f"{name} was edited or merged without sops ({problem})", fix)
     if text is not None and SOPS_MARKER not in text:

@@ -15,13 +15,12 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.git.trees import is_pointer
-from nyl.project.secrets import SOPS_MARKER, secret_values
+from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER, secret_values
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 _UNENCRYPTED = "unencrypted"
 _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 """Matches a line that is neither a comment nor only punctuation."""
-_CONFLICT = re.compile(r"^<{7} .*^>{7} ", re.MULTILINE | re.DOTALL)
 _INI_BLOCK = re.compile(r'""".*?"""', re.DOTALL)
 
 
@@ -85,7 +84,7 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
     if SOPS_MARKER not in text:
         has_value = any(values.values()) if values else _CONTENT.search(text)
         form = FileForm.UNENCRYPTED if has_value else FileForm.BLANK
-    elif _CONFLICT.search(text):
+    elif MERGE_CONFLICT.search(text):
         form = FileForm.CONFLICTED
     elif not values:
         form = FileForm.OPAQUE

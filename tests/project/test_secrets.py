@@ -116,6 +116,7 @@ def test_the_step_after_a_failure_of_sops_fits_its_cause(tmp_path: Path, error: 
     [
         ("s.yaml", "a: ENC[x]", 128, "no usable key for s.yaml"),
         ("s.yaml", "a: ENC[x]", 51, "without sops (MAC mismatch)"),
+        ("s.env", "<<<<<<< HEAD\na=ENC[x]\n=======\n>>>>>>> main\n", 1, "without sops (conflict markers)"),
         ("s.yaml", f"a: {CANARY}", 1, "s.yaml is not encrypted"),
         (".env.dev", "a=ENC[x]", 1, "format of .env.dev from its suffix"),
         ("s.json.enc", '{"a": "ENC[x]"', 1, "exited with code 1"),
