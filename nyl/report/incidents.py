@@ -26,7 +26,15 @@ def rotation_advice(section: EnvironmentReport) -> list[str]:
     """Return the advice to deploy each pending rotation first, because a rollback would not restore the old secret."""
     rotations = (each for each in section.diagnostics if each.code is Code.SECRET_ROTATED)
     opening = "A rotated secret is not fully deployed, which can also make a rollback fail. Deploy it first: "
-    return [Sentence(opening, rotation.fix, ". If its units are blocked, roll back first.") for rotation in rotations]
+    return [Sentence(opening, rotation.fix, ". If those units are blocked, roll back first.") for rotation in rotations]
+
+
+def secrets_advice(incident: Incident) -> str:
+    """Return the sentences about the rotations that may have caused the failure, or ''."""
+    if not incident.rotated:
+        return ""
+    keys = enumerated(f"`{key}`" for key in incident.rotated)
+    return f"A rollback does not restore the previous value of {keys}. If the new one is wrong, revert the rotation."
 
 
 def review_advice(incident: Incident) -> str:
@@ -64,9 +72,6 @@ def precautions(incident: Incident) -> list[str]:
         sentences.append("The rollback has not finished.")
     if incident.undone > 1:
         sentences.append(f"The rollback undoes the last {incident.undone} deployments.")
-    if incident.rotated:
-        keys = enumerated(f"`{key}`" for key in incident.rotated)
-        sentences.append(f"The rollback uses the new value of {keys}. If that is wrong, revert the rotation instead.")
     if incident.needs_import:
         sentences.append("Make sure that the interrupted run's runner has stopped.")
     if incident.retried:

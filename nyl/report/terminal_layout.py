@@ -21,7 +21,14 @@ from nyl.report.facts import (
     state_word,
     time_text,
 )
-from nyl.report.incidents import follow_up, missing_deployment, review_advice, rollback_script, rotation_advice
+from nyl.report.incidents import (
+    follow_up,
+    missing_deployment,
+    review_advice,
+    rollback_script,
+    rotation_advice,
+    secrets_advice,
+)
 from nyl.report.notes import Medium, row_notes
 from nyl.report.plain_progress import elapsed
 from nyl.report.promotions import promotion_lines
@@ -108,8 +115,8 @@ def environment_state(section: EnvironmentReport) -> str:
 
 def rollbacks_text(report: Report) -> str:
     """Return the two commits and the rollback of each failed environment, for the log of a piped `nyl status`."""
-    sections = (section for section in report.environments if section.incident and section.incident.rollback)
-    return "\n".join(_text(_commit_lines(section, report.facts)) + _rollback(section) for section in sections)
+    advised = ((section, advice) for section in report.environments if (advice := _rollback(section)))
+    return "\n".join(_text(_commit_lines(section, report.facts)) + advice for section, advice in advised)
 
 
 def _commit_lines(section: EnvironmentReport, facts: Facts | None) -> list[str]:
@@ -138,10 +145,14 @@ def _deployment_time(section: EnvironmentReport, facts: Facts | None) -> str:
 
 def _rollback(section: EnvironmentReport) -> str:
     incident = section.incident
-    if incident is None or incident.last_complete is None or not incident.rollback:
+    if incident is None or incident.last_complete is None:
         return ""
+    about_secrets = secrets_advice(incident)
+    if not incident.rollback:
+        return _text(wrapped(about_secrets)) if about_secrets else ""
     commit = incident.last_complete.source_commit[:SHORT_ID_LENGTH]
-    lines = [line for advice in (*rotation_advice(section), review_advice(incident)) for line in wrapped(advice)]
+    paragraphs = filter(None, (*rotation_advice(section), about_secrets, review_advice(incident)))
+    lines = [line for paragraph in paragraphs for line in wrapped(paragraph)]
     lines += wrapped(f"To roll {section.environment} back to {commit}, run:")
     # The commands are not wrapped, so that they stay valid when they are copied.
     lines += [f"{_INDENT}{line}" for line in inert_lines(rollback_script(incident.rollback))]

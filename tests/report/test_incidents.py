@@ -1,5 +1,7 @@
 """How reports show a failed deployment and its rollback."""
 
+import pytest
+
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -12,7 +14,7 @@ from nyl.project.resources import EnvironmentSource
 from nyl.report.html.page import html_text
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
-from nyl.report.terminal_layout import terminal_chunks, terminal_overview
+from nyl.report.terminal_layout import rollbacks_text, terminal_chunks, terminal_overview
 from nyl.report.text import overview_text, report_text
 
 GOOD = Deployment("1" * 40, Instant(0))
@@ -60,10 +62,11 @@ def test_a_pending_rotation_is_the_first_advice() -> None:
         assert text.index("A rotated secret") < text.index(PROMOTE.line)
 
 
-def test_a_rollback_names_the_secrets_that_it_does_not_restore() -> None:
-    report = status(replace(PROMOTED, rotated=("token",)))
-    for text in ("".join(terminal_chunks(report)), markdown_text(report, WORKFLOWS), html_text(report)):
-        assert "The rollback uses the new value of" in " ".join(text.split())
+@pytest.mark.parametrize("rollback", [PROMOTED.rollback, ()])
+def test_the_secrets_that_a_rollback_does_not_restore_are_named(rollback) -> None:
+    report = status(replace(PROMOTED, rollback=rollback, rotated=("token",)))
+    for text in (rollbacks_text(report), markdown_text(report, WORKFLOWS), html_text(report)):
+        assert "A rollback does not restore the previous value of" in " ".join(text.split())
 
 
 def test_the_extent_and_the_progress_of_a_rollback_are_stated() -> None:

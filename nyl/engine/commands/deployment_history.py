@@ -35,7 +35,7 @@ from nyl.state.model.commit_message import (
     parse_transition,
     unit_results,
 )
-from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit
 from nyl.state.model.snapshot import environment_names
 from nyl.state.storage import codec
 
@@ -145,6 +145,12 @@ class DeploymentHistory:
             only=self._units_to_restore(run, failing),
         )
 
+    def secret_versions(self, run: RecordedRun) -> dict[str, Mapping[str, str]]:
+        """Return the versions of each unit's secrets, as a run left them."""
+        commit = self._own_observed_commit(run)
+        documents = {unit: self._observed(unit, commit) for unit in run.record.ownership}
+        return {unit: each.receipt.secret_versions for unit, each in documents.items() if each and each.receipt}
+
     def _units_to_restore(self, run: RecordedRun, failing: Set[str]) -> tuple[str, ...]:
         """Return the units that ran after a run, if the others have changes that --unit has kept back."""
         selected = set(failing).union(*map(self._results, self._runs_after(run)))
@@ -246,12 +252,13 @@ class DeploymentHistory:
     def _desired(self, unit: str, run: Revision) -> DesiredUnit | None:
         return self._states.reader.read(codec.DESIRED_UNIT, run, run.paths.desired(unit))
 
-    def _has_receipt(self, desired: DesiredUnit, observed_commit: str) -> bool:
+    def _observed(self, unit: str, commit: str) -> ObservedUnit | None:
         revisions = islice(self._states.observed, _SEARCHED_COMMITS)
-        revision = next((each for each in revisions if each.commit == observed_commit), None)
-        if revision is None:
-            return False
-        observed = self._states.reader.observed(revision, desired.unit.name)
+        revision = next((each for each in revisions if each.commit == commit), None)
+        return None if revision is None else self._states.reader.observed(revision, unit)
+
+    def _has_receipt(self, desired: DesiredUnit, observed_commit: str) -> bool:
+        observed = self._observed(desired.unit.name, observed_commit)
         if observed is None or observed.receipt is None or observed.condition is not None:
             return False
         return observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)

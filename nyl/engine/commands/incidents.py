@@ -6,7 +6,7 @@ from functools import partial
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.deployment_history import DeploymentHistory
+from nyl.engine.commands.deployment_history import DeploymentHistory, RecordedRun
 from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.model.results import AttestationStatus, EnvironmentReport, Incident, Result
 from nyl.engine.prepare.derived.edges import reachable
@@ -20,6 +20,7 @@ from nyl.engine.rules.deployment import failed_executions, retried_units
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
 from nyl.project.resources import Environment
+from nyl.project.sops_files import SopsFile
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import Condition, ConditionState
 from nyl.units.driver import RecoveryPolicy
@@ -59,20 +60,23 @@ def with_incident(
     incident = Incident(attempted or str(section.source), needs_import=needs_import, forward_only=tuple(forward_only))
     try:
         incident = replace(incident, attempted=attempted or history.attempted_commit() or incident.attempted)
-        incident, target = _find_target(history, incident, failing, suspects, has_failed=has_failed)
+        incident, run = _find_run(history, incident, failing, suspects, has_failed=has_failed)
+        target = run and history.target(run, failing)
+        if run and invocation.workspace.config.secrets.uses_sops:
+            file = SecretsFile(invocation.workspace, prepared.name).current
+            incident = replace(incident, rotated=_rotated_secrets(history.secret_versions(run), ledger, file, failing))
     except NylError:
         target = None
     if target is None:
         return _with_rotation_first(replace(section, incident=incident)) if has_failed else section
     incident = _with_commands(invocation, prepared, ledger, incident, target)
-    incident = replace(incident, rotated=_rotated_secrets(invocation, prepared, ledger, failing))
     diagnostics = tuple(with_rollback_commit(diagnostic, incident) for diagnostic in section.diagnostics)
     return _with_rotation_first(replace(section, incident=incident, diagnostics=diagnostics))
 
 
-def _find_target(
+def _find_run(
     history: DeploymentHistory, incident: Incident, failing: Set[str], suspects: Set[str], *, has_failed: bool
-) -> tuple[Incident, RollbackTarget | None]:
+) -> tuple[Incident, RecordedRun | None]:
     """Return the deployment to restore, and the incident with the facts that the history adds."""
     if run := history.unfinished_rollback():
         incident = replace(incident, attempted=history.failed_commit(run) or incident.attempted, is_unfinished=True)
@@ -85,7 +89,7 @@ def _find_target(
     if not (has_failed or has_work):
         return incident, None
     undone = history.later_commits(run) | {incident.attempted}
-    return replace(incident, undone=len(undone)), history.target(run, failing)
+    return replace(incident, undone=len(undone)), run
 
 
 def _with_commands(
@@ -101,17 +105,17 @@ def _with_commands(
 
 
 def _rotated_secrets(
-    invocation: Invocation, prepared: PreparedEnvironment, ledger: Ledger, units: Iterable[str]
+    before: Mapping[str, Mapping[str, str]], ledger: Ledger, file: SopsFile, failing: Set[str]
 ) -> tuple[str, ...]:
-    """Return the keys whose version in the SOPS file differs from that in a unit's receipt."""
+    """Return the secrets for which a unit has received another version than it had `before`."""
     rotated = set[str]()
-    for name in units:
+    for name, old in before.items():
         observed = ledger.observed_of(name)
-        if observed is None or observed.receipt is None or not observed.receipt.secret_versions:
-            continue
-        deployed = observed.receipt.secret_versions
-        current = SecretsFile(invocation.workspace, prepared.name).current.versions(deployed)
-        rotated |= {key for key, version in current.items() if version != deployed[key]}
+        new = observed.receipt.secret_versions if observed and observed.receipt else {}
+        # A failure records no versions.
+        if name in failing:
+            new = file.versions(old)
+        rotated |= {key for key in old.keys() & new.keys() if old[key] != new[key]}
     return tuple(sorted(rotated))
 
 

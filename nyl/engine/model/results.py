@@ -211,7 +211,7 @@ class Incident(Struct, frozen=True):
     is_unfinished: bool = False
     """Whether the rollback has run, but left units waiting."""
     rotated: tuple[str, ...] = ()
-    """The secrets that have changed since a failing unit last succeeded. A rollback does not restore them."""
+    """The secrets that have changed since `last_complete`. A rollback does not restore them."""
 
 
 class PromotionSummary(Struct, frozen=True):

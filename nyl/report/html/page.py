@@ -46,6 +46,7 @@ from nyl.report.incidents import (
     precautions,
     rollback_script,
     rotation_advice,
+    secrets_advice,
 )
 from nyl.report.notes import Medium, row_notes
 from nyl.report.quiet import quieted
@@ -448,6 +449,7 @@ def _templates() -> Environment:
         person=person,
         follow_up=follow_up,
         rotation_advice=rotation_advice,
+        secrets_advice=secrets_advice,
         precautions=lambda incident: [*precautions(incident), f"{DELETION_RISK}."],
         rollback_script=rollback_script,
         tally=_tally,

@@ -10,6 +10,7 @@ from nyl.report.incidents import (
     rollback_script,
     rotation_advice,
     safe_revert,
+    secrets_advice,
 )
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
 from nyl.report.markdown.escape import code, fence, prose
@@ -25,6 +26,8 @@ def incident_block(section: EnvironmentReport, context: MarkdownContext) -> Bloc
     paragraphs = [f"**The deployment to {code(section.environment)} failed.**", _commits(incident)]
     if incident.rollback:
         paragraphs += map(linked_prose, rotation_advice(section))
+    paragraphs.append(prose(secrets_advice(incident)))
+    if incident.rollback:
         paragraphs += _rollback(section, incident, context)
     return Block.title(Rank.ERRORS, joined(paragraphs), Part.ORIGIN)
 

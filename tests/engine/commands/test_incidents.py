@@ -67,13 +67,15 @@ def incident(monkeypatch):
     `tests` are the statuses of `web`'s tests, and `past` those of the units that a run did not select.
     """
 
-    def incident(runs, *units, tests=(), attempted=None, declared=None, past=None, has_failed=True):
+    def incident(runs, *units, tests=(), attempted=None, declared=None, past=None, has_failed=True, uses_sops=False):
         tips = {"desired_commit": runs.desired[-1].id, "observed_commit": runs.observed[-1].id}
         runs.snapshot = replace(runs.snapshot, **tips)
         monkeypatch.setattr(incidents, "SettledStates", lambda *_: runs.states)
         monkeypatch.setattr(incidents, "_past_results", lambda *_: past or {})
         project = SimpleNamespace(paths_to=lambda _: [SimpleNamespace(name="p")])
-        invocation = SimpleNamespace(states=SimpleNamespace(store=id), workspace=SimpleNamespace(worktree=project))
+        config = SimpleNamespace(secrets=SimpleNamespace(uses_sops=uses_sops))
+        workspace = SimpleNamespace(worktree=project, config=config)
+        invocation = SimpleNamespace(states=SimpleNamespace(store=id), workspace=workspace)
         reports = tuple(AttestationReport("smoke", status) for status in tests)
         rows = (UnitReport("web", "Command", Result.FAILED, attestations=reports),)
         section = EnvironmentReport("dev", rows, source="source")
@@ -294,12 +296,25 @@ def test_forward_only_units_are_listed(incident):
     assert incident(after_v1().fail(), unit("db", forwardOnly=True), unit("web")).forward_only == ("db",)
 
 
-@pytest.mark.parametrize(("deployed", "rotated"), [("oldold", ("token",)), ("newnew", ())])
-def test_a_secret_that_changed_since_the_failing_unit_succeeded_is_listed(incident, monkeypatch, deployed, rotated):
+@table(
+    "before, after, rotated",
+    {
+        "the failing unit had the old value": ({"web": "oldold"}, {}, ("token",)),
+        "it had the new value": ({"web": "newnew"}, {}, ()),
+        "another unit has received the new value": ({"db": "oldold"}, {"db": "newnew"}, ("token",)),
+        "another unit has kept the old value": ({"db": "oldold"}, {}, ()),
+    },
+)
+def test_the_secrets_that_changed_since_the_last_complete_run_are_listed(incident, monkeypatch, before, after, rotated):
     file = SopsFile({"token": "ENC[AES256_GCM,data:x,iv:newnew,tag:x]"})
     monkeypatch.setattr(incidents, "SecretsFile", lambda *_: SimpleNamespace(current=file))
-    runs = after_v1().fail().observe("web", condition=failed(), receipt=receipt(secret_versions={"token": deployed}))
-    assert incident(runs).rotated == rotated
+    runs = Runs()
+    for name, version in before.items():
+        runs.observe(name, receipt=receipt(secret_versions={"token": version}))
+    runs.run("v1")
+    for name, version in after.items():
+        runs.observe(name, receipt=receipt(secret_versions={"token": version}))
+    assert incident(runs.fail(), uses_sops=True).rotated == rotated
 
 
 def unstarted(runs, commit):

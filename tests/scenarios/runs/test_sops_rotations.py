@@ -69,7 +69,7 @@ def test_rotation_waits_for_an_approval_and_continues_after_a_failure(world):
     assert (world.reconcile(exits=2).verdicts()["db"], world.ran()) == ("awaiting-approval", [])
     (world.tmp / "outage").touch()
     world.reconcile("--approve", "db", exits=3)
-    assert "The rollback uses the new value of `password`." in world.nyl("status", exits=3, environ=NO_KEY).stderr
+    assert "restore the previous value of `password`" in world.nyl("status", exits=3, environ=NO_KEY).stderr
     (world.tmp / "outage").unlink()
     world.reconcile()
     assert world.ran() == ["db", "web", "web"]
