@@ -25,7 +25,7 @@ from nyl.units.terraform.discovery import AdoptionProblem, RootModule, source_fi
 from nyl.units.terraform.layouts import atlantis
 from nyl.units.terraform.layouts.deployments import RootDeployment
 
-_GITHUB_FILE = re.compile(r"\.github/(workflows/[^/]+|(.+/)?action)\.ya?ml")
+_GITHUB_FILE = re.compile(r"(\.github/workflows/[^/]+|(.+/)?action)\.ya?ml")
 _MAKEFILE = re.compile(r"(GNUm|[Mm])akefile|.+\.mk")
 _GENERATED = (*WORKFLOWS, f"{posixpath.normpath(LOCAL_ACTION)}/")
 _COMMENT_LINE = re.compile(r"^[ \t]*#.*", re.MULTILINE)
@@ -43,6 +43,12 @@ _QUOTED_SHELL_VALUE = re.compile(rf"""={_REFERENCE}["'](?:[\s;,\]]|["']?$)""")
 _SETTINGS = {"secrets": "secrets", "vars": "variables"}
 """The key in [github] for each of GitHub's contexts."""
 _MAX_LOCATIONS = 3
+_IMAGE_TAG = "for an image tag, see docs/guide/terraform.md#deploy-an-image-tag"
+_UPDATE = "if nyl's workflows exist, run `nyl update github`"
+_COPY_VALUES = (
+    "copy the values to spec.variables; for a secret, list TF_VAR_<name> in spec.env.passthrough, and in `secrets` "
+    "under [github] or [github.environments.NAME] in nyl.toml"
+)
 
 
 class JobVariable(Struct, frozen=True):
@@ -58,7 +64,7 @@ class JobVariable(Struct, frozen=True):
 
 
 def find_job_variables(path: str, content: bytes) -> list[JobVariable]:
-    """Return the variables in a workflow, a Makefile or `atlantis.yaml`, in the order of their lines."""
+    """Return the variables in a workflow, an action, a Makefile or `atlantis.yaml`, in the order of their lines."""
     encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     text = re.sub(r"\r\n?", "\n", content.decode(encoding, errors="replace"))
     text = _COMMENT_LINE.sub("", text)
@@ -107,6 +113,16 @@ def _may_run(tree: SourceTree, path: str, deployment: RootDeployment) -> bool:
     return not is_in_another_module
 
 
+def review_unset_variables(found: Sequence[JobVariable], root: RootModule) -> Iterator[AdoptionProblem]:
+    """Report the required variables without a value, except those that `review_job_variables` locates."""
+    if unset := [name for name in root.unset_variables if not _occurrences(found, name, root.module.variables)]:
+        fix = (
+            "set spec.variables or spec.varFiles, or export TF_VAR_<name> and list it in spec.env.optional; a new "
+            f"exported value does not run the unit, so {_IMAGE_TAG}"
+        )
+        yield AdoptionProblem(f"Required variables have no value in the repository: {', '.join(unset)}.", fix)
+
+
 def review_job_variables(
     found: Sequence[JobVariable],
     instances: Mapping[str, RootModule],
@@ -118,6 +134,7 @@ def review_job_variables(
     effective = {**defaults, **spec}
     lacking: dict[str, list[JobVariable]] = {}
     overridden: dict[str, list[JobVariable]] = {}
+    possibly_declared: list[JobVariable] = []
     for environment, root in instances.items():
         received = requested_variables(effective, github.passed(environment))
         for name in sorted(root.module.variables.keys() - effective.get("variables", {}).keys()):
@@ -127,24 +144,47 @@ def review_job_variables(
                     lacking[name] = occurrences
             elif options := [each for each in occurrences if each.is_option]:
                 overridden[name] = options
+        possibly_declared += [each for each in found if _may_be_lacking(each, root, received)]
 
     sources = {name: source for name in lacking if (source := _github_source(name, lacking[name]))}
     if sources:
         listed = _listed({name: lacking[name] for name in sources})
-        problem = f"Your jobs set variables from GitHub that the unit does not receive: {listed}."
+        problem = f"Your jobs set variables from GitHub that the unit does not receive:{listed}"
         yield AdoptionProblem(problem, _lines_to_paste(sources, spec, defaults, github))
-    if others := {name: occurrences for name, occurrences in lacking.items() if name not in sources}:
+    varying = {name: occurrences for name, occurrences in lacking.items() if _has_several_sources(name, occurrences)}
+    if varying:
+        problem = f"Your jobs set variables from differing GitHub secrets or variables:{_listed(varying)}"
         fix = (
-            "if those jobs run this module, copy the values to spec.variables; for a secret, export TF_VAR_<name> in "
-            "nyl's jobs and list it in spec.env.passthrough"
+            'list TF_VAR_<name> in spec.env.passthrough; add `secrets = ["TF_VAR_<name>=<secret>"]` or `variables` '
+            f"under each environment's [github.environments.NAME] in nyl.toml; {_UPDATE}"
         )
-        yield AdoptionProblem(f"Your jobs set variables that the unit does not receive: {_listed(others)}.", fix)
+        yield AdoptionProblem(problem, fix)
+    if others := {name: lacking[name] for name in lacking.keys() - sources.keys() - varying.keys()}:
+        fix = f"if those jobs run this module, {_COPY_VALUES}; {_IMAGE_TAG}"
+        yield AdoptionProblem(f"Your jobs set variables that the unit does not receive:{_listed(others)}", fix)
     if overridden:
         fix = (
             "if those jobs run this module, copy the values to spec.variables; for a secret, remove it from the "
             "variable file, export TF_VAR_<name> in nyl's jobs and list it in spec.env.passthrough"
         )
-        yield AdoptionProblem(f"Your jobs override the unit's values with -var: {_listed(overridden)}.", fix)
+        yield AdoptionProblem(f"Your jobs override the unit's values with -var:{_listed(overridden)}", fix)
+    yield from _review_unreadable_module(possibly_declared)
+
+
+def _review_unreadable_module(variables: Sequence[JobVariable]) -> Iterator[AdoptionProblem]:
+    if names := ", ".join(sorted({each.name for each in variables})):
+        files = _locations([Location(each.location.file) for each in variables])
+        problem = "nyl cannot read the unit's module, which may declare variables that your jobs set:"
+        yield AdoptionProblem(f"{problem}\n{names} ({files})", f"for those that it declares, {_COPY_VALUES}")
+
+
+def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collection[str]) -> bool:
+    """Return whether a job's variable would change a module that declares it in a file that nyl cannot read."""
+    if root.is_readable or variable.name in root.module.variables:
+        return False
+    if root.is_assigned(variable.name):
+        return variable.is_option
+    return f"TF_VAR_{variable.name}" not in received
 
 
 def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
@@ -156,19 +196,31 @@ def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[s
 
 def _github_source(name: str, occurrences: Sequence[JobVariable]) -> str | None:
     """Return the source on which all jobs agree. Otherwise, one environment could get the secret of another."""
-    is_valid_in_settings = name.isidentifier() and name.isascii()
     sources = {(each.source or "").lower() for each in occurrences}
-    return occurrences[0].source if is_valid_in_settings and len(sources) == 1 else None
+    return occurrences[0].source if _is_valid_in_settings(name) and len(sources) == 1 else None
+
+
+def _has_several_sources(name: str, occurrences: Sequence[JobVariable]) -> bool:
+    sources = {each.source.lower() for each in occurrences if each.source}
+    return _is_valid_in_settings(name) and len(sources) > 1
+
+
+def _is_valid_in_settings(name: str) -> bool:
+    return name.isidentifier() and name.isascii()
 
 
 def _listed(variables: Mapping[str, Sequence[JobVariable]]) -> str:
-    entries = []
-    for name, occurrences in sorted(variables.items()):
-        locations = list(dict.fromkeys(str(each.location) for each in occurrences))
-        omitted = len(locations) - _MAX_LOCATIONS
-        more = f" and {omitted} more" if omitted > 0 else ""
-        entries.append(f"{name} ({', '.join(locations[:_MAX_LOCATIONS])}{more})")
-    return ", ".join(entries)
+    """Return each variable on a new line."""
+    return "".join(
+        f"\n{name} ({_locations([each.location for each in variables[name]])})" for name in sorted(variables)
+    )
+
+
+def _locations(locations: Sequence[Location]) -> str:
+    distinct = list(dict.fromkeys(map(str, locations)))
+    omitted = len(distinct) - _MAX_LOCATIONS
+    more = f" and {omitted} more" if omitted > 0 else ""
+    return f"{', '.join(distinct[:_MAX_LOCATIONS])}{more}"
 
 
 def _lines_to_paste(
@@ -187,7 +239,7 @@ def _lines_to_paste(
     if not new:
         return fix
     settings = " and ".join(f"`{setting}`" for setting in _settings(new))
-    return f"{fix}; add {settings} under [github] in nyl.toml; if nyl's workflows exist, run `nyl update github`"
+    return f"{fix}; add {settings} under [github] in nyl.toml; {_UPDATE}"
 
 
 def _settings(variables: Mapping[str, str]) -> Iterator[str]:

@@ -15,6 +15,9 @@ from nyl.units.terraform.discovery import AdoptionProblem
 _CONDITION = r'environment\.metadata\.name in (\["[a-z0-9-]+"(?:, "[a-z0-9-]+")*\])'
 _ENABLED = re.compile(rf"(?m)^  enabled: (?:'\{{\{{ \({_CONDITION}\) \| native \}}\}}'|\{{\{{ {_CONDITION} \}}\}})")
 """The second form is from earlier releases."""
+_WORD = re.compile(r"(?:`[^`]*`|\S)+")
+"""Text in backticks counts as one word, so that it can be pasted."""
+_COMMENT_WIDTH = 118
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
@@ -58,7 +61,21 @@ def _comments(units: Sequence[ProposedUnit]) -> Iterator[str]:
             affected[review].append(next(iter(unit.instances)))
     for review, environments in affected.items():
         where = f" ({', '.join(environments)})" if len(environments) < len(units) else ""
-        yield from (f"Review{where}: {review.problem}", f"  fix: {review.fix}")
+        summary, *details = review.problem.splitlines()
+        yield from _wrapped(f"Review{where}: {summary}", "")
+        for line in (*details, f"fix: {review.fix}"):
+            yield from _wrapped(line, "  ")
+
+
+def _wrapped(text: str, indent: str) -> list[str]:
+    first, *words = _WORD.findall(text) or [""]
+    lines = [indent + first]
+    for word in words:
+        if len(lines[-1]) + len(word) < _COMMENT_WIDTH:
+            lines[-1] += f" {word}"
+        else:
+            lines.append(f"    {word}")
+    return lines
 
 
 def _printable(text: str) -> str:

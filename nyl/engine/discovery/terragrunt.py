@@ -3,7 +3,7 @@
 import glob
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,6 +34,8 @@ from nyl.units.terraform.terragrunt.checks import (
 TERRAGRUNT_STATE = "Terragrunt unit "
 _PROVIDER = re.compile(r'\b(?:provider|backend)\s+"([\w-]+)"')
 _FUNCTION_SERVICES = {"get_aws_": "aws", "sops_": "sops"}
+_PROVIDED = re.compile(r"USER|LOGNAME|PWD|SHELL|TF_(DATA_DIR|IN_AUTOMATION|INPUT)|CI|(GITHUB|RUNNER)_(?!TOKEN$)\w+")
+"""Variables that a shell, nyl or GitHub's runner sets."""
 
 
 class TerragruntRoot(WrappedModule):
@@ -125,6 +127,18 @@ class TerragruntRoot(WrappedModule):
             yield AdoptionProblem(problem, "review the unit's first plan")
         yield from self._state_problems()
         yield from review_requirements(self)
+
+    def review_required_variables(self, exported: Collection[str]) -> Iterator[AdoptionProblem]:
+        """Report the variables without which `get_env` fails. `exported` are those that nyl's jobs set."""
+        env = self._spec.get("env", {})
+        supplied = {*ALWAYS_PASSED, *exported, *env.get("values", ()), *env.get("secrets", ())}
+        required = self.config.required_variables.difference(supplied, self._state_variables)
+        if names := sorted(name for name in required if not _PROVIDED.fullmatch(name)):
+            fix = (
+                "set each value in spec.env.values; for a secret, list its name in `secrets` under [github] in "
+                "nyl.toml, and run `nyl update github` if nyl's workflows exist"
+            )
+            yield AdoptionProblem(f"`get_env` has no default for {', '.join(names)}, which nyl's jobs do not set.", fix)
 
     def _state_problems(self) -> Iterator[AdoptionProblem]:
         for name in self._state_variables:

@@ -15,7 +15,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
-from nyl.engine.discovery.job_variables import job_variables, review_job_variables
+from nyl.engine.discovery.job_variables import job_variables, review_job_variables, review_unset_variables
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
 from nyl.engine.model.references import cycle_of, dependency_order
 from nyl.project.files.paths import local_path
@@ -185,7 +185,7 @@ class Proposer(Struct, frozen=True):
                 wanted += _unset_variables(root)
             if admitted := list(filter(self._is_admitted, wanted)):
                 spec["env"] = {**spec.get("env", {}), "optional": admitted}
-        reviews += self._review_jobs(deployment, instances, spec, defaults)
+        reviews += self._review_variables(deployment, instances, spec, defaults)
         states = {environment: list(module.remote_states()) for environment, module in instances.items()}
         return ProposedUnit(name, kind, directory, spec, instances, tuple(dict.fromkeys(reviews)), remote_states=states)
 
@@ -209,11 +209,13 @@ class Proposer(Struct, frozen=True):
             problem = f"The default env in nyl.toml does not list {', '.join(missing)}."
             reviews.append(AdoptionProblem(problem, "add those that the unit needs to its `optional` list"))
         instances = {environment.name: root for environment in self.placement.environments}
-        reviews += self._review_jobs(deployment, instances, spec, defaults)
+        for environment in instances:
+            reviews += root.review_required_variables(self.project.config.github.passed(environment))
+        reviews += self._review_variables(deployment, instances, spec, defaults)
         states = dict.fromkeys(instances, tuple(root.remote_states()))
         return ProposedUnit(name, kind, directory, spec, instances, tuple(dict.fromkeys(reviews)), remote_states=states)
 
-    def _review_jobs(
+    def _review_variables(
         self,
         deployment: RootDeployment,
         instances: Mapping[str, RootModule],
@@ -221,7 +223,9 @@ class Proposer(Struct, frozen=True):
         defaults: Mapping[str, Any],
     ) -> Iterator[AdoptionProblem]:
         found = job_variables(self.tree, deployment)
-        return review_job_variables(found, instances, spec, defaults, self.project.config.github)
+        for root in instances.values():
+            yield from review_unset_variables(found, root)
+        yield from review_job_variables(found, instances, spec, defaults, self.project.config.github)
 
     def _review_admission(self, wanted: Iterable[str]) -> Iterator[AdoptionProblem]:
         if denied := [variable for variable in wanted if not self._is_admitted(variable)]:

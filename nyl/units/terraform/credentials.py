@@ -38,8 +38,8 @@ _PREFIXED = {
 }
 """Providers whose variables start with their name."""
 _WITHOUT_CREDENTIALS = {
-    *("archive", "assert", "cloudinit", "ct", "dns", "external", "ignition", "local", "null", "random", "template"),
-    *("terraform", "time", "tls"),
+    *("archive", "assert", "cloudinit", "ct", "dns", "external", "ignition", "jsonnet", "local", "null", "random"),
+    *("template", "terraform", "time", "tls"),
 }
 _KEY_PROVIDERS = {"aws_kms": "aws", "gcp_kms": "google", "azure_vault": "azurerm", "openbao": "vault"}
 _SOURCES = {

@@ -207,6 +207,11 @@ class RootModule:
             if isinstance(source, str) and not is_local_source(source)
         ]
 
+    @property
+    def is_readable(self) -> bool:
+        """Whether the module is in the repository, so that its input variables are known."""
+        return True
+
     def variable(self, name: str) -> Value:
         """Return the value of an input variable, or UNKNOWN."""
         declared = self.module.variables.get(name)
@@ -334,6 +339,11 @@ class WrappedModule(RootModule):
         self._copied = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
         super().__init__(tree, module, program, spec, folder, project_tree)
 
+    @property
+    def is_readable(self) -> bool:
+        """False if Terragrunt's `source` is remote, or if only Terragrunt can determine it."""
+        return all(source.startswith(CLONE) and is_known(source) for source in self.config.sources)
+
     def _value(self, name: str, default: Value) -> Value:
         value = either([default, ANY]) if self.config.unread else default
         for _, get in self.config.blocks():
@@ -388,13 +398,7 @@ def review_module(tree: SourceTree, root: RootModule) -> Iterator[AdoptionProble
 
 
 def review_requirements(root: RootModule) -> Iterator[AdoptionProblem]:
-    """Yield what a module may lack when it runs, such as variables and credentials."""
-    if unset := root.unset_variables:
-        fix = (
-            "set spec.variables or spec.varFiles, or export TF_VAR_<name> and list it in spec.env.optional; a new "
-            "exported value does not run the unit, so for an image tag see docs/guide/terraform.md#deploy-an-image-tag"
-        )
-        yield AdoptionProblem(f"Required variables have no value in the repository: {', '.join(unset)}.", fix)
+    """Yield what a module may lack when it runs, such as credentials."""
     for provider in unauthenticated_providers(root.modules):
         if provider == "github":
             fix = "add GITHUB_TOKEN to spec.env.secrets or spec.env.optional if the provider needs it"

@@ -4,7 +4,12 @@ from typing import Any
 
 import pytest
 
-from nyl.engine.discovery.job_variables import find_job_variables, job_variables, review_job_variables
+from nyl.engine.discovery.job_variables import (
+    find_job_variables,
+    job_variables,
+    review_job_variables,
+    review_unset_variables,
+)
 from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
 from nyl.units.terraform.discovery import AdoptionProblem, RootModule
@@ -67,7 +72,7 @@ def test_encodings_and_line_endings_do_not_change_the_result(encoding: str, newl
 
 def test_github_values_come_with_their_location_and_the_lines_to_paste() -> None:
     [review] = reviews({WORKFLOW: f"{SECRET}TF_VAR_TAG: ${{{{ vars.TF_VAR_TAG }}}}\nTF_VAR_undeclared: a\n"})
-    assert review.problem.endswith(f": tag ({WORKFLOW}:2), user ({WORKFLOW}:1).")
+    assert review.problem.endswith(f":\ntag ({WORKFLOW}:2)\nuser ({WORKFLOW}:1)")
     assert "`env: {passthrough: [TF_VAR_tag, TF_VAR_user]}` under spec;" in review.fix
     assert '`secrets = ["TF_VAR_user=USER"]` and `variables = ["TF_VAR_tag"]`' in review.fix
     assert not review.disables
@@ -79,9 +84,46 @@ def test_a_literal_value_is_never_repeated() -> None:
     assert "correct-horse" not in repr(review)
 
 
-@pytest.mark.parametrize("other", ["TF_VAR_user: ${{ secrets.PROD_USER }}", "TF_VAR_user: admin"])
-def test_jobs_that_disagree_give_no_lines_to_paste(other: str) -> None:
-    [review] = reviews({WORKFLOW: SECRET + other})
+def test_differing_secrets_are_listed_for_each_environment() -> None:
+    [review] = reviews({WORKFLOW: SECRET + "TF_VAR_user: ${{ secrets.PROD_USER }}"})
+    assert "under each environment's [github.environments.NAME]" in review.fix
+    assert "USER" not in review.fix
+
+
+def test_a_required_variable_that_a_job_sets_is_reported_once() -> None:
+    tree = tree_of({"app/main.tf": 'variable "user" {}\nvariable "tag" {}\n', WORKFLOW: SECRET})
+    [review] = review_unset_variables(job_variables(tree, RootDeployment("app")), RootModule(tree, "app", "tofu", {}))
+    assert review.problem == "Required variables have no value in the repository: tag."
+
+
+def test_a_remote_module_may_declare_any_variable_that_the_unit_lacks() -> None:
+    files = {"app/main.tf": "", "app/terragrunt.hcl": 'terraform { source = "git::https://example.com/r//app" }'}
+    assert not reviews(files)
+    files[WORKFLOW] = SECRET
+    [review] = reviews(files)
+    assert review.problem.endswith(f"your jobs set:\nuser ({WORKFLOW})")
+    assert not reviews(files | {"app/terraform.tfvars": 'user = "a"'})
+    assert not reviews(files, {"env": {"optional": ["TF_VAR_*"]}}, GitHubSettings(secrets={"TF_VAR_user": "USER"}))
+
+
+@pytest.mark.parametrize(
+    ("value", "is_reported"),
+    [
+        ('get_env("RELEASE")', True),
+        ('get_env("RELEASE", "")', False),
+        ('try(get_env("RELEASE"), "v1")', False),
+        ('get_env("GITHUB_TOKEN")', True),
+        ('[get_env("HOME"), get_env("USER"), get_env("GITHUB_SHA"), get_env("EXPORTED"), get_env("SET")]', False),
+    ],
+)
+def test_get_env_without_a_default_needs_a_value(value: str, is_reported: bool) -> None:
+    tree = tree_of({"app/terragrunt.hcl": f"inputs = {{ a = {value} }}"})
+    root = TerragruntRoot(tree, "app", "tofu", {"env": {"values": {"SET": "a"}}})
+    assert bool(list(root.review_required_variables({"EXPORTED"}))) == is_reported
+
+
+def test_jobs_that_disagree_give_no_lines_to_paste() -> None:
+    [review] = reviews({WORKFLOW: SECRET + "TF_VAR_user: admin"})
     assert f"user ({WORKFLOW}:1, {WORKFLOW}:2)" in review.problem
     assert "secrets =" not in review.fix
 
@@ -121,6 +163,9 @@ def test_an_environment_variable_overrides_terragrunts_inputs() -> None:
     [
         (".github/actions/plan/action.yaml", True),
         (".github/actions/nyl-setup/action.yml", True),
+        ("actions/apply/action.yml", True),
+        ("action.yml", True),
+        ("transaction.yml", False),
         ("app/GNUmakefile", True),
         ("ops/common.mk", True),
         ("atlantis.yaml", True),

@@ -5,8 +5,11 @@ from typing import Any
 import pytest
 import yaml
 
-from nyl.engine.discovery.templates import enabled_environments, fields_yaml, with_enabled_environment
+from nyl.engine.discovery.templates import enabled_environments, fields_yaml, unit_yaml, with_enabled_environment
+from nyl.engine.discovery.units import ProposedUnit, TargetEnvironments
 from nyl.project.templating.templates import Templates, TemplateText
+from nyl.units.terraform.discovery import AdoptionProblem, RootModule
+from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 
 @pytest.mark.parametrize(
@@ -35,3 +38,11 @@ def test_an_environment_is_added_to_the_enabled_line_of_an_earlier_release() -> 
     text = with_enabled_environment('  enabled: {{ environment.metadata.name in ["dev"] }}\n', "prod")
     assert yaml.safe_load(text) == {"enabled": '{{ (environment.metadata.name in ["dev", "prod"]) | native }}'}
     assert enabled_environments(text) == ["dev", "prod"]
+
+
+def test_a_long_review_comment_is_wrapped_outside_backticks() -> None:
+    review = AdoptionProblem("Lacks:\na\nb", f"{'word ' * 21}`key: [a, b]`")
+    instances = {"dev": RootModule(tree_of({"app/main.tf": ""}), "app", "tofu", {})}
+    unit = ProposedUnit("app", "OpenTofu", "app", {}, instances, (review,))
+    lines = unit_yaml(unit, TargetEnvironments((), {})).splitlines()
+    assert lines[:5] == ["# Review: Lacks:", "#   a", "#   b", f"#   fix:{' word' * 21}", "#     `key: [a, b]`"]

@@ -62,6 +62,8 @@ class TerragruntConfig:
         self.reads = FileReads(tree, directory, "tofu")
         self.variables: set[str] = set()
         """The environment variables that `get_env` reads."""
+        self.required_variables: set[str] = set()
+        """Those that it reads without a default, outside `try` and `can`."""
         self.functions: set[str] = set()
         self.commands: set[Location] = set()
         """The calls of `run_cmd`."""
@@ -266,12 +268,17 @@ class _File(Scope):
 
     def _call(self, name: str, line: int, operands: Sequence[Expression], frame: Frame) -> Value:
         self._config.functions.add(name)
+        if name in ("try", "can"):
+            required = set(self._config.required_variables)
+            result = super()._call(name, line, operands, frame)
+            self._config.required_variables = required
+            return result
         location = Location(frame.files[-1], line)
         unit = self._reads.absolute(".")
         functions: Mapping[str, Callable[..., Value]] = {
             "find_in_parent_folders": self._find_in_parents,
             "formatlist": _format_list,
-            "get_env": self._config.variable,
+            "get_env": self._get_env,
             "get_original_terragrunt_dir": lambda: unit,
             "get_parent_terragrunt_dir": self._parent,
             "get_path_from_repo_root": lambda: _relative(self._directory, CLONE),
@@ -293,6 +300,11 @@ class _File(Scope):
         self._config.commands.add(location)
         self._config.mention(arguments, [self._directory])
         return ANY
+
+    def _get_env(self, name: str, *default: Value) -> Value:
+        if is_known(name) and not default:
+            self._config.required_variables.add(name)
+        return self._config.variable(name, *default)
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
         # A relative path in an included file starts at that file or at the unit, depending on the function.
