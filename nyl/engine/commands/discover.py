@@ -335,7 +335,7 @@ def _reviews(
     yield from ((unit.directory, assumed) for draft, unit in selected if not (draft.deployment.kind or draft.extends))
     yield from ((path, _SKIP_WARNINGS[reason]) for path, reason in skipped.items() if reason in _SKIP_WARNINGS)
     yield from ((path, proposal.failures[path]) for path, reason in skipped.items() if reason == "invalid")
-    yield from ((unit.directory, review) for _, unit in selected for review in unit.reviews)
+    yield from ((unit.directory, review) for _, unit in selected for review in (*unit.reviews, *unit.warnings))
 
 
 def _drafts(

@@ -134,7 +134,6 @@ def review_job_variables(
     effective = {**defaults, **spec}
     lacking: dict[str, list[JobVariable]] = {}
     overridden: dict[str, list[JobVariable]] = {}
-    possibly_declared: list[JobVariable] = []
     for environment, root in instances.items():
         received = requested_variables(effective, github.passed(environment))
         for name in sorted(root.module.variables.keys() - effective.get("variables", {}).keys()):
@@ -144,7 +143,6 @@ def review_job_variables(
                     lacking[name] = occurrences
             elif options := [each for each in occurrences if each.is_option]:
                 overridden[name] = options
-        possibly_declared += [each for each in found if _may_be_lacking(each, root, received)]
 
     sources = {name: source for name in lacking if (source := _github_source(name, lacking[name]))}
     if sources:
@@ -168,10 +166,16 @@ def review_job_variables(
             "variable file, export TF_VAR_<name> in nyl's jobs and list it in spec.env.passthrough"
         )
         yield AdoptionProblem(f"Your jobs override the unit's values with -var:{_listed(overridden)}", fix)
-    yield from _review_unreadable_module(possibly_declared)
 
 
-def _review_unreadable_module(variables: Sequence[JobVariable]) -> Iterator[AdoptionProblem]:
+def unreadable_module_warnings(
+    found: Sequence[JobVariable], instances: Mapping[str, RootModule], spec: Mapping[str, Any], github: GitHubSettings
+) -> Iterator[AdoptionProblem]:
+    """Name the variables that a remote module may declare. `spec` includes the project's defaults."""
+    variables = list[JobVariable]()
+    for environment, root in instances.items():
+        received = requested_variables(spec, github.passed(environment))
+        variables += [each for each in found if _may_be_lacking(each, root, received)]
     if names := ", ".join(sorted({each.name for each in variables})):
         files = _locations([Location(each.location.file) for each in variables])
         problem = "nyl cannot read the unit's module, which may declare variables that your jobs set:"

@@ -15,7 +15,12 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.structs import replace
-from nyl.engine.discovery.job_variables import job_variables, review_job_variables, review_unset_variables
+from nyl.engine.discovery.job_variables import (
+    job_variables,
+    review_job_variables,
+    review_unset_variables,
+    unreadable_module_warnings,
+)
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
 from nyl.engine.model.references import cycle_of, dependency_order
 from nyl.project.files.paths import local_path
@@ -82,6 +87,8 @@ class ProposedUnit(Struct, frozen=True):
     """False in the environments that -e or DIR leave out. The unit's file describes them, but does not enable them."""
     remote_states: Mapping[str, Sequence[tuple[str, Location, str | None]]] = {}
     """The result of `RootModule.remote_states` in each environment."""
+    warnings: tuple[AdoptionProblem, ...] = ()
+    """Possible problems that many units share. They are printed once, and not written into each file."""
 
     @property
     def enabled(self) -> bool:
@@ -213,7 +220,10 @@ class Proposer(Struct, frozen=True):
             reviews += root.review_required_variables(self.project.config.github.passed(environment))
         reviews += self._review_variables(deployment, instances, spec, defaults)
         states = dict.fromkeys(instances, tuple(root.remote_states()))
-        return ProposedUnit(name, kind, directory, spec, instances, tuple(dict.fromkeys(reviews)), remote_states=states)
+        unit = ProposedUnit(name, kind, directory, spec, instances, tuple(dict.fromkeys(reviews)), remote_states=states)
+        found = job_variables(self.tree, deployment)
+        warnings = unreadable_module_warnings(found, instances, {**defaults, **spec}, self.project.config.github)
+        return replace(unit, warnings=tuple(warnings))
 
     def _review_variables(
         self,

@@ -9,6 +9,7 @@ from nyl.engine.discovery.job_variables import (
     job_variables,
     review_job_variables,
     review_unset_variables,
+    unreadable_module_warnings,
 )
 from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
@@ -28,7 +29,9 @@ def reviews(
     module = TerragruntRoot if "app/terragrunt.hcl" in files else RootModule
     instances = {"dev": module(tree, "app", "tofu", (defaults or {}) | spec)}
     found = job_variables(tree, RootDeployment("app"))
-    return list(review_job_variables(found, instances, spec, defaults or {}, github or GitHubSettings()))
+    github = github or GitHubSettings()
+    warnings = unreadable_module_warnings(found, instances, (defaults or {}) | spec, github)
+    return [*review_job_variables(found, instances, spec, defaults or {}, github), *warnings]
 
 
 @pytest.mark.parametrize(
