@@ -50,7 +50,10 @@ def enabling_edit(value: str, environments: Sequence[str]) -> str:
 
 def disabling_edit(value: str, environments: Sequence[str], remaining: Collection[str]) -> str:
     """Return the edit that leaves a unit out of `environments`, and keeps it in the `remaining` ones."""
-    if _LIST.match(value):
+    if listing := _LIST.match(value):
+        # An empty list would no longer show where to enable the unit again.
+        if all(name.strip(' "') in environments for name in listing["names"].split(",")):
+            return "insert `false and` before `environment` in `spec.enabled`"
         return f"remove `{_quoted(environments)}` from the list in `spec.enabled`"
     if not remaining:
         return "set `enabled: false` in `spec`"

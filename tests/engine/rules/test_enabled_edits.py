@@ -27,6 +27,7 @@ def test_the_edit_that_enables_a_unit_fits_its_line(value: str, environment: str
     ("value", "remaining", "edit"),
     [
         (LISTED, ["dev"], 'remove `"qa"` from the list in `spec.enabled`'),
+        (NEVER.replace("false and ", ""), ["dev"], "insert `false and` before `environment` in `spec.enabled`"),
         ("", [], "set `enabled: false` in `spec`"),
         ("", ["dev"], """set `enabled: '{{ (environment.metadata.name in ["dev"]) | native }}'` in `spec`"""),
         ("'{{ values.queue | native }}'", ["dev"], "make `spec.enabled` false for qa"),
