@@ -11,7 +11,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.discovery.missing_units import missing_unit_warnings
-from nyl.engine.discovery.unplanned_roots import unplanned_root_warnings
+from nyl.engine.discovery.unplanned_roots import deleted_root_warnings, unplanned_root_warnings
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
 from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
@@ -78,14 +78,16 @@ def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, 
 
 
 def with_unplanned_roots(workspace: Workspace, report: Report, base: str) -> Report:
-    """Add a warning for each root module that has changed since commit `base`, but has no enabled unit."""
+    """Add a warning for each root module that was changed or deleted since commit `base`, but has no plan."""
     proposal = workspace.updated_merge or workspace.head
-    with suppress(NylError):  # the plan reports an invalid project
+    planned = [section.environment for section in report.environments]
+    stateless = [section.environment for section in report.environments if section.is_new]
+    warnings = list[Diagnostic]()
+    with suppress(NylError):  # The plan reports an invalid project, and the base may have none.
         if proposal is not None and SourceRemote(workspace).has_commit(base):
-            planned = [section.environment for section in report.environments]
-            warnings = unplanned_root_warnings(workspace, base, proposal, planned)
-            return replace(report, diagnostics=(*report.diagnostics, *warnings))
-    return report
+            warnings += unplanned_root_warnings(workspace, base, proposal, planned)
+            warnings += deleted_root_warnings(workspace, base, proposal, stateless)
+    return replace(report, diagnostics=(*report.diagnostics, *warnings))
 
 
 class _BaseWarnings:

@@ -55,6 +55,11 @@ class _Changes:
     def has_directory(self, directory: str) -> bool:
         return self._workspace.objects.resolve(f"{self._commits[-1]}:{directory}", "") is not None
 
+    def deleted_directories(self) -> set[str]:
+        """Return the directories that had files, and no longer exist."""
+        before, after = (set(map(posixpath.dirname, self._workspace.listing(commit))) for commit in self._commits)
+        return {directory for directory in before - after if not self.has_directory(directory)}
+
     def in_directory(self, directory: str) -> set[str]:
         """Return a directory's changed files, without its subdirectories, which may be other roots."""
         return _differing(*(self._directory_files(directory, commit) for commit in self._commits))
@@ -109,6 +114,35 @@ def unplanned_root_warnings(
     for directory, location in sorted(undeclared_directories(workspace, project, tree, units).items()):
         if changes.in_directory(directory):
             yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
+
+
+def deleted_root_warnings(
+    workspace: Workspace, base: str, commit: str, stateless: Collection[str]
+) -> Iterator[Diagnostic]:
+    """Yield NYL-ROOT-UNPLANNED for each root that was deleted since `base`, unless a plan shows its teardown.
+
+    `stateless` are the environments without nyl's state, which have no teardowns. Raises the errors of both projects.
+    """
+    deleted = _Changes(workspace, base, commit).deleted_directories()
+    if not deleted:
+        return
+    project = workspace.project_at(base)
+    before = list(_instances(workspace, AnalyzedSources.at(workspace, project, base)))
+    tree = workspace.content(base).source_tree(workspace.objects, workspace.cache)
+    roots = {each.directory for each in before}
+    roots.update(undeclared_directories(workspace, project, tree, [each.unit for each in before]))
+    after = _instances(workspace, AnalyzedSources.at(workspace, workspace.project_at(commit), commit))
+    # A unit that remains enabled has a plan, either of its new directory or with an error.
+    remaining = {(each.document.name, each.environment.name) for each in after if each.is_planned}
+    for each in before:
+        name = each.environment.name
+        has_plan = name not in stateless or (each.document.name, name) in remaining
+        if each.is_planned and has_plan:
+            roots.discard(each.directory)
+    for directory in sorted(roots & deleted):
+        message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
+        fix = "unless the root has moved or its resources should stay, destroy them before you merge"
+        yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
 
 
 def _instances(workspace: Workspace, sources: AnalyzedSources) -> Iterator[_Instance]:

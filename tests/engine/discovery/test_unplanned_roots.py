@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from nyl.core.clock import SystemClock
-from nyl.engine.discovery.unplanned_roots import unplanned_root_warnings
+from nyl.engine.discovery.unplanned_roots import deleted_root_warnings, unplanned_root_warnings
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds.copies import copied
 from tests.support.worlds.world import World
@@ -44,12 +44,14 @@ def world(tmp_path: Path) -> World:
     return copied(tmp_path, _adopted)
 
 
-def warnings(world: World, planned: tuple[str, ...] = ("dev", "prod")) -> dict[str, str]:
+def warnings(
+    world: World, environments: tuple[str, ...] = ("dev", "prod"), find=unplanned_root_warnings
+) -> dict[str, str]:
     """Commit the working tree as a pull request, and return the fix for each root."""
     base = world.git("rev-parse", "HEAD")
     head = world.commit(push=False)
     workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
-    return {each.message.split("`")[1]: each.fix for each in unplanned_root_warnings(workspace, base, head, planned)}
+    return {each.message.split("`")[1]: each.fix for each in find(workspace, base, head, environments)}
 
 
 @pytest.mark.parametrize(
@@ -75,6 +77,21 @@ def test_changes_that_are_planned_or_in_no_root_are_not_named(world: World) -> N
 
 def test_a_deleted_root_needs_no_unit(world: World) -> None:
     assert warnings(world.remove("prod/net/main.tf").remove("legacy/main.tf")) == {}
+
+
+@pytest.mark.parametrize(
+    ("files", "stateless", "roots"),
+    [
+        (["prod/net/main.tf", "legacy/main.tf", "modules/vpc/main.tf"], (), ["legacy", "prod/net"]),
+        (["dev/queue/main.tf", "units/queue.yaml"], (), []),
+        (["dev/queue/main.tf", "units/queue.yaml"], ("dev",), ["dev/queue"]),
+        (["dev/queue/main.tf"], ("dev",), []),
+    ],
+)
+def test_a_deleted_root_is_named_unless_it_has_a_plan(world: World, files, stateless, roots) -> None:
+    for file in files:
+        world.remove(file)
+    assert list(warnings(world, stateless, deleted_root_warnings)) == roots
 
 
 def test_a_changed_root_without_a_unit_is_named(world: World) -> None:
