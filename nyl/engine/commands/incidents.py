@@ -61,7 +61,7 @@ def with_incident(
     try:
         incident = replace(incident, attempted=attempted or history.attempted_commit() or incident.attempted)
         incident, run = _find_run(history, incident, failing, suspects, has_failed=has_failed)
-        target = run and history.target(run, failing)
+        target = None if run is None else history.target(run, failing)
         if run and invocation.workspace.config.secrets.uses_sops:
             file = SecretsFile(invocation.workspace, prepared.name).current
             incident = replace(incident, rotated=_rotated_secrets(history.secret_versions(run), ledger, file, failing))
