@@ -22,7 +22,9 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
+from nyl.units.terraform.analysis.configuration import SUFFIXES
 
+_CONFIGURATION = (*SUFFIXES, "terragrunt.hcl")
 _Files = Mapping[str, str]
 """Path -> blob ID."""
 
@@ -55,10 +57,10 @@ class _Changes:
     def has_directory(self, directory: str) -> bool:
         return self._workspace.objects.resolve(f"{self._commits[-1]}:{directory}", "") is not None
 
-    def deleted_directories(self) -> set[str]:
-        """Return the directories that had files, and no longer exist."""
-        before, after = (set(map(posixpath.dirname, self._workspace.listing(commit))) for commit in self._commits)
-        return {directory for directory in before - after if not self.has_directory(directory)}
+    def deleted_modules(self) -> set[str]:
+        """Return the directories that have lost all their configuration files. A lock file or a README may remain."""
+        before, after = map(self._module_directories, self._commits)
+        return before - after
 
     def in_directory(self, directory: str) -> set[str]:
         """Return a directory's changed files, without its subdirectories, which may be other roots."""
@@ -74,6 +76,9 @@ class _Changes:
             listing = self._workspace.listing(base)
             before = {path: listing[path].oid for path in after if path in listing}
         return _differing(before, after)
+
+    def _module_directories(self, commit: str) -> set[str]:
+        return {posixpath.dirname(path) for path in self._workspace.listing(commit) if path.endswith(_CONFIGURATION)}
 
     def _directory_files(self, directory: str, commit: str) -> _Files:
         entries = self._workspace.listing(commit).under(directory)
@@ -102,7 +107,7 @@ def unplanned_root_warnings(
     by_directory = defaultdict[str, list[_Instance]](list)
     for instance in instances:
         by_directory[instance.directory].append(instance)
-    for directory in filter(changes.has_directory, sorted(by_directory)):
+    for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules())):
         by_unit = defaultdict[Location, list[_Instance]](list)
         for instance in _with_unplanned_changes(by_directory[directory], changes):
             by_unit[instance.document.location].append(instance)
@@ -123,7 +128,8 @@ def deleted_root_warnings(
 
     `stateless` are the environments without nyl's state, which have no teardowns. Raises the errors of both projects.
     """
-    deleted = _Changes(workspace, base, commit).deleted_directories()
+    changes = _Changes(workspace, base, commit)
+    deleted = changes.deleted_modules()
     if not deleted:
         return
     project = workspace.project_at(base)
@@ -132,12 +138,15 @@ def deleted_root_warnings(
     roots = {each.directory for each in before}
     roots.update(undeclared_directories(workspace, project, tree, [each.unit for each in before]))
     after = _instances(workspace, AnalyzedSources.at(workspace, workspace.project_at(commit), commit))
-    # A unit that remains enabled has a plan, either of its new directory or with an error.
-    remaining = {(each.document.name, each.environment.name) for each in after if each.is_planned}
+    remaining = set()
+    for each in after:
+        has_module = each.directory not in deleted and changes.has_directory(each.directory)
+        # Without its module, an enabled unit fails the plan.
+        if has_module or each.is_planned:
+            remaining.add((each.document.name, each.environment.name))
     for each in before:
-        name = each.environment.name
-        has_plan = name not in stateless or (each.document.name, name) in remaining
-        if each.is_planned and has_plan:
+        has_teardown = each.is_planned and each.environment.name not in stateless
+        if has_teardown or (each.document.name, each.environment.name) in remaining:
             roots.discard(each.directory)
     for directory in sorted(roots & deleted):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."

@@ -94,6 +94,18 @@ def test_a_deleted_root_is_named_unless_it_has_a_plan(world: World, files, state
     assert list(warnings(world, stateless, deleted_root_warnings)) == roots
 
 
+@pytest.mark.parametrize(("find", "roots"), [(deleted_root_warnings, ["prod/net"]), (unplanned_root_warnings, [])])
+def test_a_root_is_deleted_although_a_readme_remains(world: World, find, roots) -> None:
+    assert list(warnings(world.remove("prod/net/main.tf").write("prod/net/README.md", EDIT), find=find)) == roots
+
+
+def test_a_disabled_root_that_moves_with_its_unit_is_not_deleted(world: World) -> None:
+    for name in ("dev", "prod"):
+        world.git("mv", f"{name}/net", f"{name}/vpc")
+    world.write("units/net.yaml", UNIT % ("net", 'source: {path: "{{ environment.metadata.name }}/vpc"}'))
+    assert warnings(world, find=deleted_root_warnings) == {}
+
+
 def test_a_changed_root_without_a_unit_is_named(world: World) -> None:
     assert warnings(world.write("legacy/outputs.tf", EDIT)) == {"legacy": "to plan it, run `nyl discover --write`"}
 
