@@ -12,12 +12,14 @@ from tests.support.actions.events import Event
 from tests.support.actions.runner import ACTION, ActionsRunner
 from tests.support.actions.steps import StepRun, StepsRun
 from tests.support.actions.workflows import artifact_actions
-from tests.support.environment import QUIET_GIT, clean_environment
+from tests.support.environment import QUIET_GIT, UNCOMPRESSED, clean_environment
 from tests.support.tools import tofu
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
-NOBODY = QUIET_GIT.read_text() + '[advice]\n\tdetachedHead = false\n[protocol "file"]\n\tallow = always\n'
+NOBODY = (
+    QUIET_GIT.read_text() + UNCOMPRESSED + '[advice]\n\tdetachedHead = false\n[protocol "file"]\n\tallow = always\n'
+)
 """The Git configuration of a fresh runner: it knows no author."""
 
 Runners = Callable[..., ActionsRunner]
@@ -27,7 +29,10 @@ Jobs = Callable[..., StepsRun]
 @pytest.fixture
 def world(tmp_path: Path) -> World:
     """A project with a remote and nothing in it yet."""
-    return World(tmp_path)
+    world = World(tmp_path)
+    with Path(world.environ["GIT_CONFIG_GLOBAL"]).open("a") as configuration:
+        configuration.write(UNCOMPRESSED)
+    return world
 
 
 @pytest.fixture

@@ -31,7 +31,10 @@ In the quick suite, it has no tools.
 """
 
 QUIET_GIT = Path(__file__).with_name("quiet.gitconfig")
-"""A Git configuration without an identity, which only disables background work and compression."""
+"""A Git configuration without an identity, which only disables background work."""
+
+UNCOMPRESSED = "[core]\n\tcompression = 0\n"
+"""Saves a sixth of the CPU of a test that commits and clones a copy of the Action. It distorts counts of bytes."""
 
 KEEP_FREED_MEMORY = {"MALLOC_TRIM_THRESHOLD_": str(64 * 1024 * 1024)}
 """By default, glibc shrinks Git's heap after each object that it writes. That causes a fifth of Git's page faults."""

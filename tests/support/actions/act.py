@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.support.actions.events import Event
 from tests.support.actions.third_party import SCRIPTS, composite_action
-from tests.support.environment import QUIET_GIT, clean_environment, nyl_executable
+from tests.support.environment import QUIET_GIT, UNCOMPRESSED, clean_environment, nyl_executable
 from tests.support.servers.gitea import Gitea
 from tests.support.servers.github_server import TOKEN, GitHubServer
 from tests.support.tools import tofu, tool
@@ -69,7 +69,7 @@ def run_act(tmp: Path, workflow: Path, event: Event, *options: str, cwd: Path, e
         *("--container-daemon-socket=-", "--action-cache-path", tmp / "act"),
         *options,
     ]
-    environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text()) | {
+    environ = clean_environment(tmp / "runner-home", QUIET_GIT.read_text() + UNCOMPRESSED) | {
         "PATH": f"{_install_bash(tmp / 'act-shell', log)}:/usr/bin:/bin",
         "GOGC": "800",
         "ACT_DISABLE_VERSION_CHECK": "1",

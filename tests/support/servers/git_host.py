@@ -10,7 +10,7 @@ from typing import Any
 from tests.support.actions.events import REPOSITORY, Event
 from tests.support.actions.runner import ActionsRunner
 from tests.support.actions.steps import Inputs, StandIn
-from tests.support.environment import QUIET_GIT, clean_environment
+from tests.support.environment import QUIET_GIT, UNCOMPRESSED, clean_environment
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
 from tests.support.servers.http_git import HttpGit, basic, serve
 from tests.support.worlds.repositories import new_bare_repository
@@ -73,7 +73,7 @@ class GitHost:
         return ActionsRunner(
             self.world.tmp,
             clone,
-            clean_environment(clone.with_suffix(".home"), QUIET_GIT.read_text()) | dict(machine or {}),
+            clean_environment(clone.with_suffix(".home"), QUIET_GIT.read_text() + UNCOMPRESSED) | dict(machine or {}),
             event,
             variables={"GITHUB_SERVER_URL": self.server.address, "GITHUB_API_URL": self.github.address},
             stand_ins={"actions/checkout": checkout, **(stand_ins or {})},
