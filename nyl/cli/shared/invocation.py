@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, count
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec import Struct
@@ -195,9 +195,11 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
     """
 
     cancellation = CancellationToken()
+    signals = count()
 
     def cancel(number: int) -> None:
-        if cancellation.cancelled:
+        # The second signal's handler can interrupt the first one's, so one atomic step decides which is which.
+        if next(signals) or cancellation.cancelled:
             raise KeyboardInterrupt
         cancellation.cancel(number)
 

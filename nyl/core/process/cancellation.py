@@ -9,6 +9,7 @@ import signal
 import threading
 import weakref
 from collections.abc import Callable, Collection, Generator, Mapping, Sequence, Set
+from itertools import count
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 if TYPE_CHECKING:
@@ -46,6 +47,8 @@ class CancellationToken:
         self.second_signal = signal.SIGTERM
         """The signal forwarded once `hurried` is set."""
 
+        self._requests = count()
+
     @property
     def cancelled(self) -> bool:
         """Whether the run was cancelled."""
@@ -54,7 +57,8 @@ class CancellationToken:
     def cancel(self, number: int = signal.SIGTERM) -> None:
         """Forward a signal to running tools, sending SIGHUP as SIGTERM. A second call ends their grace period."""
         forwarded = signal.SIGINT if number == signal.SIGINT else signal.SIGTERM
-        if self.requested.up:
+        # A second signal's handler can interrupt this call before it sets the flag.
+        if next(self._requests):
             self.second_signal = forwarded
             self.hurried.raise_()
             return

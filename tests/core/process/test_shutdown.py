@@ -4,6 +4,7 @@ from signal import SIGINT, SIGKILL, SIGTERM
 
 import pytest
 
+from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.shutdown import Shutdown
 
 
@@ -41,3 +42,17 @@ def test_a_second_signal_reaches_the_tool_before_it_is_killed(stops_with_sigint,
     shutdown.request(0, SIGINT)
     shutdown.hurry(second_at, SIGTERM)
     assert schedule(shutdown) == [(0, SIGINT), *expected]
+
+
+def test_a_cancellation_that_interrupts_the_first_one_counts_as_the_second(monkeypatch):
+    token = CancellationToken()
+    set_flag = token.requested.raise_
+
+    def interrupted():
+        monkeypatch.undo()
+        token.cancel()
+        set_flag()
+
+    monkeypatch.setattr(token.requested, "raise_", interrupted)
+    token.cancel()
+    assert (token.cancelled, token.hurried.up) == (True, True)
