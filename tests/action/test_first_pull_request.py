@@ -207,3 +207,15 @@ def test_a_root_that_cannot_be_planned_is_disabled_and_enabled_as_the_comments_s
     assert "changes `live/prod/app`, but nyl does not plan it" in comment
     assert 'add `"prod"` to the list' in comment
     assert "No enabled units in `prod`" in comment
+
+
+def test_a_root_that_is_deleted_with_its_unit_is_named_without_a_state(world, github):
+    world.remove("nyl.toml")
+    for name in ("app", "db"):
+        world.write(f"{name}/main.tf", MODULE % (world.tmp / name))
+    world.nyl("discover", "--write", "--kind", "OpenTofu")
+    world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    world.commit()
+    world.remove("db/main.tf").remove("units/db.yaml")
+    [comment] = new_comments(github)
+    assert "deletes `db`, but nyl plans no teardown for it" in comment

@@ -436,3 +436,14 @@ def test_a_terragrunt_unit_is_reviewed_like_a_plain_one(world: World) -> None:
     assert yaml.safe_load(text)["spec"]["env"] == {"optional": ["AWS_*", "TF_VAR_token"]}
     assert "no value in the repository: token." in text
     assert "matches no unit" in text
+
+
+@pytest.mark.slow
+def test_remote_modules_share_one_warning_and_get_env_needs_a_review(world: World) -> None:
+    config = 'terraform { source = "git::https://example.com/modules//app" }\ninputs = { a = get_env("RELEASE") }\n'
+    world.write("api/terragrunt.hcl", config).write("web/terragrunt.hcl", config)
+    world.write(".github/workflows/deploy.yml", "env:\n  TF_VAR_analyst: ${{ secrets.ANALYST }}\n")
+    report = world.report("discover")
+    [warning] = [each["message"] for each in report.diagnostics if "analyst" in each["message"]]
+    assert "Also in web" in warning
+    assert ["no default for RELEASE" in unit["yaml"] for unit in report.json["details"]["units"]] == [True, True]

@@ -1,6 +1,7 @@
 """The comment of a pull request in a project that nyl only plans."""
 
 from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.results import Action, EnvironmentReport, Preview, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import ProducerWait
@@ -56,3 +57,9 @@ def test_an_unplanned_root_is_in_the_heading_and_in_an_alert() -> None:
     text = comment(section(NETWORK), diagnostics=(warning(Code.ROOT_UNPLANNED),))
     assert text.startswith("## Plan of `dev`: no changes; 1 changed root not planned\n")
     assert "> [!IMPORTANT]\n> - **NYL-ROOT-UNPLANNED**" in text
+
+
+def test_an_error_that_several_environments_have_is_listed_once() -> None:
+    errors = (Diagnostic(Code.RESOURCE_INVALID, "a typo", "fix it", environment=name, unit="db") for name in "ab")
+    text = comment(diagnostics=tuple(errors))
+    assert (text.count("a typo"), "a/db, b/db" in text) == (1, True)
