@@ -36,8 +36,13 @@ def run_prepare(unit: ResolvedUnit, context: ExecutionContext) -> None:
     """
     if "prepare" not in unit.spec:
         return
-    # Python would lose its buffered output in a timeout.
-    variables = {"PYTHONUNBUFFERED": "1", **context.variables}
+    variables = {
+        "NYL_ENVIRONMENT": unit.environment,
+        "NYL_UNIT": unit.name,
+        "NYL_SOURCE_COMMIT": context.revision,
+        "PYTHONUNBUFFERED": "1",  # Python would lose its buffered output in a timeout
+        **context.variables,
+    }
     with file_errors(), as_setup(context):
         argv = with_script_file(arguments(unit.spec["prepare"]), context.temporary)
         result = context.run(argv, variables=variables, cwd=context.located(".", SOURCE))

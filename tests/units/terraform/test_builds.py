@@ -28,6 +28,12 @@ def test_a_cancelled_build_is_not_uncertain(module):
     assert not outcome.started
 
 
+def test_a_build_receives_the_environment_the_unit_and_the_commit(module):
+    module.context.revision = "c0ffee"
+    module.spec["prepare"] = 'echo "$NYL_ENVIRONMENT $NYL_UNIT $NYL_SOURCE_COMMIT"; false'
+    assert module.apply().detail.split() == [module.unit.environment, module.unit.name, "c0ffee"]
+
+
 def test_a_sensitive_variable_is_masked_in_the_output(module):
     module.write(LOCAL + 'variable "pin" { sensitive = true }')
     module.admit(TF_VAR_pin="correct-horse")
