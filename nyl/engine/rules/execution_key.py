@@ -104,7 +104,7 @@ def with_dependency_runs(
 def with_followed_runs(
     inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
 ) -> InputRecord:
-    """Add the run that last changed the outputs of each producer whose resources a unit reads.
+    """Add the run that last changed an output or replaced a resource of each producer whose state a unit reads.
 
     `key` is the unit's execution key. A receipt does not name a producer that nyl has linked only since. The unit read
     the resource anyway, so it runs again only if it missed a change.
@@ -112,8 +112,12 @@ def with_followed_runs(
     runs = {}
     for address, producer in producers.items():
         if receipt is not None and receipt.execution_key == key:
-            is_new_link = str(address) not in (receipt.dependency_runs or {})
-            if is_new_link and not _missed(receipt, producer):
+            recorded = (receipt.dependency_runs or {}).get(str(address))
+            if recorded is None and not _missed(receipt, producer):
+                continue
+            # nyl 0.5.0 records the producer's latest run, after which the reader cannot have missed a change.
+            if recorded == producer.run:
+                runs[str(address)] = producer.run
                 continue
         runs[str(address)] = producer.outputs_run or producer.run
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs

@@ -46,7 +46,13 @@ def test_a_change_is_assumed_if_the_state_may_have_been_written_since_the_receip
 
 @pytest.mark.parametrize(
     ("recorded", "minutes", "reason"),
-    [({"net": EARLIER}, 1, ""), ({"net": "older"}, -1, "net ran again"), ({}, 1, ""), ({}, -1, "net ran again")],
+    [
+        ({"net": EARLIER}, 1, ""),
+        ({"net": RUN}, 61, ""),
+        ({"net": "older"}, -1, "net ran again"),
+        ({}, 1, ""),
+        ({}, -1, "net ran again"),
+    ],
 )
 def test_a_reader_follows_the_run_that_last_changed_an_output(recorded, minutes, reason):
     later = observed(receipt=receipt(run=RUN, finished_at=NOW + timedelta(hours=1), nyl_version=nyl.__version__))
