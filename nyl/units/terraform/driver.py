@@ -66,6 +66,7 @@ from nyl.units.terraform.plans import (
     with_document,
 )
 from nyl.units.terraform.preflight import exposed_secrets, preflight
+from nyl.units.terraform.replacements import keeps_resources
 from nyl.units.terraform.sensitive import mask_variables
 from nyl.units.terraform.source_analysis import source_analysis
 from nyl.units.terraform.withheld_inputs import check_withheld_inputs
@@ -240,7 +241,7 @@ class TerraformDriver:
                     fix = "apply the dependency first, or move a value that is meant to be applied to `inputs`"
                     context.warn("The plan is provisional, because it needs `mock_outputs`.", fix)
                     planned = replace(planned, outputs={}, values=None, assumed=("mock outputs",))
-                elif not plan.shown.change.changes_outputs:
+                elif plan.keeps_resources and not plan.shown.change.changes_outputs:
                     planned = replace(planned, same_outputs_as=plan.claimed_state)
                 return replace(planned, text=plan.text(), warnings=plan.saved.warnings)
         except TerraformError as error:
@@ -303,6 +304,12 @@ class _Plan:
         """The claimed version of the state from which the plan was made, or '' if there is none."""
         stored = self.saved.stored
         return claimed_version(stored.lineage, stored.serial) if stored else ""
+
+    @property
+    def keeps_resources(self) -> bool:
+        """Whether the apply would not delete, replace or recreate a resource."""
+        stored = self.saved.stored
+        return keeps_resources(self.shown.change.resources, stored.addresses if stored else ())
 
     def without_text(self) -> Planned:
         change = self.shown.change
@@ -382,7 +389,7 @@ def _apply(plan: _Plan, version: str) -> Succeeded:
         _outputs(workdir, messages.outputs),
         versions={workdir.binary.program: version},
         warnings=warnings,
-        same_outputs_as=plan.claimed_state if applied.keeps_outputs else "",
+        same_outputs_as=plan.claimed_state if applied.keeps_outputs and applied.keeps_resources else "",
     )
 
 

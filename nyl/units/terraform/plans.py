@@ -35,7 +35,7 @@ from nyl.units.terraform.changes import (
 )
 from nyl.units.terraform.options import extra_options, lock_options, partial_option
 from nyl.units.terraform.ownership import claim_read_state, claim_version, read_state, recording_new_state
-from nyl.units.terraform.replacements import routine_types, with_routine
+from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from nyl.units.terraform.saved_plans import (
     PriorState,
     can_hold_output,
@@ -118,6 +118,8 @@ class Applied(Struct, frozen=True):
     messages: "ApplyMessages"
     keeps_outputs: bool
     """Whether all outputs are known to be unchanged, including sensitive ones."""
+    keeps_resources: bool
+    """Whether it is known that no resource was deleted, replaced or created again."""
 
 
 def make_plan(
@@ -243,7 +245,16 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
         if plan.prior and (serial := _new_serial(plan, plan.prior, applied, time.monotonic() - started)):
             known.update(lineage=plan.prior.lineage, serial=serial)
     held.release()
-    return Applied(applied, _keeps_outputs(plan, applied, known))
+    return Applied(applied, _keeps_outputs(plan, applied, known), _keeps_resources(workdir, plan, applied))
+
+
+def _keeps_resources(workdir: Workdir, plan: SavedPlan, applied: "ApplyMessages") -> bool:
+    if plan.is_empty:
+        return True
+    if plan.stored is None or not applied.is_complete:
+        return False
+    destroyed = with_routine(applied.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
+    return keeps_resources([*destroyed, *applied.created(), *applied.moved], plan.stored.addresses)
 
 
 def _keeps_outputs(plan: SavedPlan, applied: "ApplyMessages", state: Mapping[str, Any]) -> bool:
@@ -305,6 +316,7 @@ class ApplyMessages:
         self._applied: list[tuple[str, str]] = []
         """The action and address of each completed change."""
         self._ids: set[str] = set()
+        self.moved: list[ResourceChange] = []
         self.warnings: list[str] = []
         """The text of each warning. It is not masked."""
 
@@ -332,6 +344,12 @@ class ApplyMessages:
                 changes.append(ResourceChange(address, ResourceAction.DELETE))
         return changes
 
+    def created(self) -> list[ResourceChange]:
+        """Return the completed creations that are not part of a replacement."""
+        created = {address for action, address in self._applied if action == "create"}
+        deleted = {address for action, address in self._applied if action == "delete"}
+        return [ResourceChange(address, ResourceAction.CREATE) for address in sorted(created - deleted)]
+
     def proves_change_of(self, prior: PriorState) -> bool:
         """Return whether the new state must differ from `prior`.
 
@@ -341,6 +359,11 @@ class ApplyMessages:
         written = {address for action, address in self._applied if action != "delete"}
         outputs = (value is not None and value != prior.outputs.get(name) for name, value in self._outputs.items())
         return self._supported and bool(deleted - written or self._ids - prior.ids or any(outputs))
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the messages describe the whole apply."""
+        return self._supported and "change_summary" in self._types
 
     @property
     def may_have_started(self) -> bool:
@@ -380,6 +403,8 @@ class ApplyMessages:
             self._applied.append((hook["action"], hook["resource"]["addr"]))
             if hook["action"] != "delete" and hook.get("id_key") == "id" and hook.get("id_value"):
                 self._ids.add(hook["id_value"])
+        if kind == "planned_change" and "previous_resource" in message.get("change", ()):
+            self.moved.append(ResourceChange(message["change"]["resource"]["addr"], ResourceAction.MOVE))
         if "state" in message:  # this is the only remaining copy
             return f"{message['@message']}\n{_json(message['state'])}"
         return None if kind in _REDUNDANT_MESSAGES else str(message["@message"])

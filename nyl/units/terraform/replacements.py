@@ -1,7 +1,7 @@
-"""Recognize the replacements that are part of an ordinary release."""
+"""Recognize the replacements in a plan or an apply, and those that are part of an ordinary release."""
 
 import re
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -27,6 +27,18 @@ def resource_type(address: str) -> str:
 def replaces(change: ResourceChange, types: Container[str]) -> bool:
     """Return whether a change replaces a resource of one of the types."""
     return change.action is ResourceAction.REPLACE and resource_type(change.address) in types
+
+
+def keeps_resources(changes: Collection[ResourceChange], stored: Collection[str]) -> bool:
+    """Return whether no resource is deleted, replaced or created again. Routine replacements do not count.
+
+    `stored` has the addresses in the state. A resource that was deleted outside Terraform is still among them.
+    """
+    if any(change.is_destructive for change in changes):
+        return False
+    created = {change.address for change in changes if change.action is ResourceAction.CREATE}
+    moved = {change.address for change in changes if change.action is ResourceAction.MOVE}
+    return created.isdisjoint(stored) and created.isdisjoint(moved)
 
 
 def with_routine(changes: Iterable[ResourceChange], types: Container[str]) -> tuple[ResourceChange, ...]:

@@ -6,7 +6,7 @@ Asking the tool instead takes another command, and every command hashes all prov
 import json
 import re
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 from zipfile import BadZipFile, ZipFile
@@ -42,6 +42,8 @@ class PriorState(Struct, frozen=True):
     """The `id` attributes of all resources."""
     is_refreshed: bool = False
     """Whether the plan refreshed any value. Even the apply of an empty plan then raises the serial."""
+    addresses: frozenset[str] = frozenset()
+    """The addresses of all managed resources, including those that were deleted outside Terraform."""
 
 
 def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
@@ -63,14 +65,16 @@ def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
         mask_state(workdir, stored)
         mask_state(workdir, refreshed)
         ids = frozenset(str(each["attributes"].get("id")) for each in instances)
-        return PriorState(lineage, serial, outputs_of(stored), ids, refreshed["resources"] != stored["resources"])
+        is_refreshed = refreshed["resources"] != stored["resources"]
+        return PriorState(lineage, serial, outputs_of(stored), ids, is_refreshed, frozenset(_addresses(stored)))
     except (OSError, BadZipFile, zlib.error, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return None
 
 
 def pulled_state(state: Mapping[str, Any]) -> PriorState:
     """Summarize a state that was read from the backend. It is empty if there is no state yet."""
-    return PriorState(state.get("lineage", ""), state.get("serial", 0), outputs_of(state))
+    addresses = frozenset(_addresses(state))
+    return PriorState(state.get("lineage", ""), state.get("serial", 0), outputs_of(state), addresses=addresses)
 
 
 def outputs_of(state: Mapping[str, Any]) -> dict[str, Any]:
@@ -97,6 +101,22 @@ def printed_changes(workdir: Workdir, output: bytes) -> bytes | None:
         return None
     end = _END.search(output, start.end())
     return output[start.start() : end.start() if end else None]
+
+
+def _addresses(state: Mapping[str, Any]) -> Iterator[str]:
+    for resource in state.get("resources") or ():
+        if resource.get("mode") != "managed":
+            continue
+        name = ".".join(resource[part] for part in ("module", "type", "name") if part in resource)
+        for instance in resource.get("instances") or ():
+            yield name + _index(instance.get("index_key"))
+
+
+def _index(key: str | int | None) -> str:
+    """Format the key of `count` or `for_each` as in an address, where strings have HCL's escapes."""
+    if key is None:
+        return ""
+    return json.dumps([key], ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
 
 
 def _has_usual_format(workdir: Workdir) -> bool:
