@@ -35,6 +35,7 @@ nav:
       - Environment variables: guide/environment-variables.md
       - Secrets: guide/secrets.md
       - Terraform and OpenTofu: guide/terraform.md
+      - Terraform problems: guide/terraform-problems.md
       - Terragrunt: guide/terragrunt.md
       - Container images: guide/images.md
       - Deploy an application with Terraform: guide/terraform-application.md
@@ -48,13 +49,19 @@ nav:
       - Helm charts and Kustomize: kubernetes/charts.md
       - Release inputs: kubernetes/release-inputs.md
       - Publishing: kubernetes/publishing.md
+      - Rollout health: kubernetes/rollout-health.md
       - Argo CD: kubernetes/argocd.md
+      - Previews with Argo CD: kubernetes/previews.md
       - Move from Argo CD Applications: kubernetes/from-argocd.md
   - CI:
-      - GitHub workflows: integrations/github.md
+      - Set up GitHub Actions: integrations/github.md
+      - Plans on pull requests: integrations/github-pull-requests.md
+      - Deploy from GitHub: integrations/github-deployments.md
+      - Other GitHub setups: integrations/github-setups.md
       - The GitHub Action: integrations/action.md
       - Notifications: integrations/notifications.md
-      - Other CI systems and Git hooks: integrations/ci.md
+      - Other CI systems: integrations/ci.md
+      - Git hooks: integrations/git-hooks.md
   - Operations:
       - Troubleshooting: operations/troubleshooting.md
       - Failed and interrupted runs: operations/recovery.md
@@ -63,6 +70,7 @@ nav:
       - Teardown and holds: operations/teardown.md
       - Renaming and moving: operations/renaming.md
       - State storage and repair: operations/state.md
+      - Move or rewrite a repository: operations/move-or-rewrite.md
   - Reference:
       - Commands: reference/commands.md
       - Resources: reference/resources.md

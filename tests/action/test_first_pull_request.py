@@ -172,7 +172,7 @@ def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
 
 def test_the_guides_gate_without_reviewers_keeps_merges_green_and_stops_replacements(world, github):
     production = "environments/production.yaml"
-    world.write(production, code_block("docs/integrations/github.md", f"# {production}")).environment()
+    world.write(production, code_block("docs/integrations/github-setups.md", f"# {production}")).environment()
     module = 'terraform {\n  backend "local" {}\n}\nresource "terraform_data" "disk" { triggers_replace = %d }\n'
     spec = {"source": {"path": "disk"}, "backend": {"path": f"{world.tmp}/{{{{ environment.metadata.name }}}}.tfstate"}}
     world.write("disk.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "disk", spec))

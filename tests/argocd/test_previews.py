@@ -17,7 +17,8 @@ from tests.support.servers.github_server import TOKEN
 from tests.support.worlds.previews import preview_refs
 from tests.support.worlds.rollouts import BOOTSTRAP, ClusterWorld, claim, hook, resource
 
-PAGE = "docs/guide/previews.md"
+GUIDE = "docs/guide/previews.md"
+PAGE = "docs/kubernetes/previews.md"
 URL = "https://github.com/example/shop.git"
 STAGING = "beside"
 """Replaces `staging`, which the tutorial's test deploys to the same cluster."""
@@ -31,7 +32,7 @@ def github(tmp_path, argocd):
         url = host.server.url(REPOSITORY)
         world.git("remote", "remove", "origin")
         world.git("config", f"url.{world.origin}.insteadOf", url)
-        world.write("nyl.toml", code_block(PAGE, "[github.preview]"))
+        world.write("nyl.toml", code_block(GUIDE, "[github.preview]"))
         _prepare_argocd(world, url)
         secrets = {"preview": {"KUBECONFIG_BASE64": _restricted_kubeconfig(world)}}
         yield Hosting(host, environment_secrets=secrets, actions={"./.github/actions/nyl-setup": _setup(tmp_path)})
@@ -102,7 +103,7 @@ def _restricted_kubeconfig(world):
 
 def _setup(directory):
     """Write a `nyl-setup` that has only the manual's step, because the machine already has Helm."""
-    step = yaml.safe_load(code_block("docs/kubernetes/publishing.md", "- name: Write the kubeconfig"))
+    step = yaml.safe_load(code_block("docs/kubernetes/rollout-health.md", "- name: Write the kubeconfig"))
     action = {"inputs": {"environment": {}, "access": {}}, "runs": {"using": "composite", "steps": step}}
     (directory / "action.yml").write_text(yaml.safe_dump(action))
     return directory
@@ -111,7 +112,8 @@ def _setup(directory):
 def _follow_page(github):
     world = github.world
     url = github.host.server.url(REPOSITORY)
-    for step in steps(PAGE):
+    *_, workflows = steps(GUIDE)
+    for step in (*steps(PAGE), workflows):
         script = step.script.replace(URL, url).replace("staging", STAGING)
         output = run_script(script, world.root, world.environ)
         assert shows(step, output), output

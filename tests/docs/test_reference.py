@@ -13,6 +13,8 @@ PAGES = [
     *sorted(ROOT.glob("*.md")),
     *sorted((ROOT / "docs").rglob("*.md")),
     *sorted((ROOT / "examples").rglob("*.md")),
+    *sorted((ROOT / "scripts").rglob("README.md")),
+    *sorted((ROOT / "tests").rglob("README.md")),
 ]
 _SHIPPED = ("nyl", "action.yml", "workflows", "scripts", "Dockerfile")
 

@@ -1,4 +1,4 @@
-"""Follow the guides to scripts, outputs, variables, images, approvals and promotion."""
+"""Follow the guides to scripts, outputs, variables, images, approvals, promotion and previews."""
 
 import re
 from pathlib import Path
@@ -40,3 +40,9 @@ def test_only_approved_and_reviewed_changes_are_applied(tmp_path: Path) -> None:
 def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
     output = follow(tmp_path, "docs/guide/promotion.md")
     assert re.findall(r"Deploying <h1>(\w+)</h1> to prod", output) == ["Apples"]
+
+
+def test_preview_is_deployed_and_removed(tmp_path: Path) -> None:
+    *local, _workflows = steps("docs/guide/previews.md")  # tests/argocd generates and runs the workflows
+    follow(tmp_path, *local)
+    assert list((tmp_path / "home/databases").iterdir()) == []

@@ -13,13 +13,13 @@ from tests.support.worlds.world import World
 
 
 def test_workflows_follow_the_settings(tmp_path: Path) -> None:
-    follow(tmp_path, "docs/integrations/github.md")
+    follow(tmp_path, "docs/integrations/github.md", "docs/integrations/github-setups.md")
     deploy = tmp_path / "project/shop/.github/workflows/nyl-deploy.yml"
     assert "CLOUDFLARE_API_TOKEN: ${{ secrets.CLOUDFLARE_API_TOKEN }}" in deploy.read_text()
 
 
 def test_jobs_write_reports_and_the_hook_rejects_a_typo(tmp_path: Path) -> None:
-    follow(tmp_path, "docs/integrations/ci.md")
+    follow(tmp_path, "docs/integrations/ci.md", "docs/integrations/git-hooks.md")
     assert "greeting" in (tmp_path / "project/plan.md").read_text()
     assert json.loads((tmp_path / "project/report.json").read_text())["kind"] == "ReconcileReport"
 

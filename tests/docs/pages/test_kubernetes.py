@@ -62,7 +62,8 @@ def test_the_setup_step_gives_a_deployment_its_kubeconfig(tmp_path: Path) -> Non
     world = World(tmp_path).environment().unit("read", script=f"cp ~/.kube/config {tmp_path}/received")
     world.write("nyl.toml", '[github]\nsecrets = ["KUBECONFIG_BASE64"]\n').nyl("init", "--github")
     setup = world.root / ".github/actions/nyl-setup/action.yml"
-    setup.write_text(setup.read_text() + indent(code_block("docs/kubernetes/publishing.md", "- name: Write"), "    "))
+    step = code_block("docs/kubernetes/rollout-health.md", "- name: Write")
+    setup.write_text(setup.read_text() + indent(step, "    "))
     world.initialise().commit(push=False)
     secrets = {"dev": {"KUBECONFIG_BASE64": b64encode(b"kind: Config\n").decode()}}
 

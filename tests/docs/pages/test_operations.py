@@ -33,7 +33,7 @@ def test_offline_results_survive_a_move_a_purge_and_a_squash(tmp_path: Path) -> 
     tool("git-filter-repo", "run `scripts/tools --system`")
     plan = Step("nyl plan -e dev", "...\nNo changes. 2 units are up to date.\n")
     commits = Step("git rev-list --count origin/nyl/dev/observed", "1\n")
-    follow(tmp_path, "docs/operations/state.md", plan, commits)
+    follow(tmp_path, "docs/operations/state.md", "docs/operations/move-or-rewrite.md", plan, commits)
 
 
 def test_every_status_is_explained() -> None:

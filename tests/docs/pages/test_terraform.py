@@ -17,7 +17,8 @@ def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
 
 def test_module_is_deployed_and_its_state_is_claimed(tmp_path: Path) -> None:
     terraform()
-    assert re.search(r"network +Terraform +executed", follow(tmp_path, "docs/guide/terraform.md"))
+    output = follow(tmp_path, "docs/guide/terraform.md", "docs/guide/terraform-problems.md")
+    assert re.search(r"network +Terraform +executed", output)
 
 
 def test_terragrunt_repository_is_adopted(tmp_path: Path) -> None:

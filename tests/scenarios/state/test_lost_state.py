@@ -102,7 +102,7 @@ def test_documented_steps_remove_a_secret(world: World) -> None:
     deployed(world).unit("account", writes={"password": "hunter2-canary"}, outputs=outputs).commit()
     world.reconcile()
     clone = world.clone("new")
-    squash = code_block("docs/operations/state.md", "message=").removesuffix("nyl state check -e dev\n")
+    squash = code_block("docs/operations/move-or-rewrite.md", "message=").removesuffix("nyl state check -e dev\n")
     shell(world, squash, clone)
     world.nyl("state", "check", "-e", "dev", cwd=clone)
     assert "hunter2" not in world.git("log", "-p", "--all", "--not", "main", cwd=world.origin)

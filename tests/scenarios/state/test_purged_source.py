@@ -12,7 +12,7 @@ from tests.support.worlds.pipeline import declare_path, promote
 from tests.support.worlds.publications import IMAGE, PublicationWorld, published
 from tests.support.worlds.world import World
 
-PAGE = "docs/operations/state.md"
+PAGE = "docs/operations/move-or-rewrite.md"
 SECTION = "Move or rewrite the repository"
 
 
@@ -41,7 +41,7 @@ def deploy(world: World, clone: Path) -> None:
 
 
 def test_promoting_again_ends_the_stop_and_runs_no_unit(world: World, new_ids: dict[str, str]) -> None:
-    assert f"\n## {SECTION}\n" in (ROOT / PAGE).read_text()
+    assert f"\n## {SECTION}\n" in (ROOT / "docs/operations/state.md").read_text()
     assert world.git("log", "--all", "--", "key.pem", cwd=world.origin) == ""
     clone = world.clone("ci", "--depth=1")
     world.git("fetch", "-q")
