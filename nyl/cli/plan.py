@@ -196,8 +196,13 @@ def _report(
     if base is not None and workspace.head is not None:
         proposal = Proposal(workspace.head, base.removeprefix("refs/heads/"))
     source = request.source if request.source.is_given else replace(request.source, proposal=proposal)
-    request = replace(request, base_commit=base_commit if base is None else None)
-    report = plan(workspace, replace(request, source=source, base_branch=proposal.branch if proposal else None))
+    request = replace(request, source=source, base_commit=base_commit if base is None else None)
+    if proposal is None or proposal.branch is None:
+        report = plan(workspace, request)
+    else:
+        from nyl.engine.commands.pull_request_plans import plan_pull_request
+
+        report = plan_pull_request(workspace, request, proposal.branch)
     report = replace(report, base_option=base or "")
     if len(report.environments) < 2 or all(target.form is TargetForm.JSON for target in targets):
         return report

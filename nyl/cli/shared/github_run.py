@@ -63,17 +63,13 @@ def against_current_base(
             return explain(workspace, report, base) if base and explain else report
         if checkout is None or not checkout.request.is_open or workspace.is_local:
             return act(workspace, None)
-        from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
+        from nyl.engine.commands.pull_request_plans import compare_with_base
         from nyl.github.checkout import check_base
 
         base = check_base(workspace, checkout.request, checkout.head, may_merge)
         report = act(workspace, base if may_merge else None)
         if base and may_merge:
-            compared = with_base_work(workspace, report, base)
-            has_pending_work = any(unit.on_base for section in compared.environments for unit in section.units)
-            if not (has_pending_work and _enables_deployments(workspace, base)):
-                report = compared
-            report = with_unplanned_roots(workspace, report, base)
+            report = compare_with_base(workspace, report, base)
         if base and explain:
             report = explain(workspace, report, base)
         return report
@@ -90,15 +86,6 @@ def _queue_base(workspace: "Workspace") -> str | None:
 
     ref = f"refs/heads/{proposal.branch}"
     return SourceRemote(workspace).refs.list(ref).get(ref)
-
-
-def _enables_deployments(workspace: "Workspace", base: str) -> bool:
-    """Return whether the pull request adds the first workflow that deploys. Its merge then starts all pending work."""
-    from nyl.project.scaffold.existing_workflows import action_commands
-    from nyl.project.scaffold.workflow_check import github_files
-
-    before = action_commands(github_files(workspace.tree_at(base)))
-    return "reconcile" not in before and "reconcile" in action_commands(github_files(workspace.root))
 
 
 def checked_out_proposal(workspace: "Workspace") -> "Proposal | None":

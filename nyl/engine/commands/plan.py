@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
-from functools import cached_property
+from typing import Self
 
 from msgspec import Struct, field
 
@@ -22,7 +22,6 @@ from nyl.engine.commands.driver_plans import (
     withheld_warnings,
 )
 from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
-from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
@@ -41,7 +40,6 @@ from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.promotions import AssumedPromotion, unapplied_records, unpromoted_values_notice
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import States, selected_environments, undeclared_warnings
 from nyl.engine.prepare.units import analyzes_sources
@@ -95,46 +93,7 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
 
     Planning reads current receipts, so a consumer waits if an earlier plan would change its producer.
     """
-    workspace.listener(Step(None, "planning"))
-    assumed = None
-    if request.promotion is not None:
-        from nyl.engine.promotion.promote import assume_promotion
-
-        assumed = assume_promotion(workspace, request.promotion, request.selection)
-    invocation = open_invocation(
-        workspace,
-        request.selection,
-        request.source,
-        concurrency=request.concurrency,
-        promotions=assumed.snapshot.promotions if assumed else None,
-    )
-    invocation.base_branch = request.base_branch
-    if request.base_branch is not None:  # the first fetch of a state also gets the base's policies
-        SourceRemote(workspace).watch([f"refs/heads/{request.base_branch}"])
-    invocation.states.batch(invocation.order)
-    planning = _Planner(
-        invocation,
-        request,
-        units_by_environment(request.units, invocation.order),
-        units_by_environment(request.explain, invocation.order),
-        assumed,
-    )
-    with closing(invocation.sources):
-        sections = invocation.interleave({name: planning.section(name) for name in invocation.order})
-    if request.fail_on_leaving:
-        sections = tuple(_fail_on_leaving(section) for section in sections)
-    removed = tuple(_removed_environment_warnings(invocation.states, planning.deployed)) if request.preview else ()
-    policies = invocation.load_policies() if request.base_branch is not None else None
-    old_names = [warning.environment for warning in removed if warning.environment]
-    sections = tuple(
-        replace(section, diagnostics=tuple(with_rename_step(each, old_names) for each in section.diagnostics))
-        for section in sections
-    )
-    diagnostics = (*removed, *_missing_unit_warnings(invocation, request))
-    report = Report(ReportKind.PLAN, sections, diagnostics, policy_changes=policies.changes if policies else None)
-    if request.source.proposal is None or request.base_branch is None:
-        return report
-    return with_added_types(workspace, report, request.source.proposal.commit, request.base_branch)
+    return Planner.open(workspace, request).report()
 
 
 def plan_teardown(
@@ -157,20 +116,66 @@ def plan_teardown(
         return Report(ReportKind.PLAN, invocation.interleave(jobs))
 
 
-class _Planner(Struct, dict=True):
+class Planner(Struct, dict=True):
+    """Plans the environments of one invocation. `pull_request_plans` has the further steps for a pull request."""
+
     invocation: Invocation
     request: PlanRequest
-    named: _Names | None
-    explained: _Names | None
-    assumed: AssumedPromotion | None
+    named: _Names | None = None
+    explained: _Names | None = None
+    assumed: AssumedPromotion | None = None
     """The promotion to the only selected environment."""
+    part_without_state: Callable[[PreparedEnvironment], PreparedEnvironment] | None = None
+    """Selects the units to plan in an environment that has no state. The default is all."""
     preceding: dict[str, UpstreamOutcome] = {}
     forecasts: dict[UnitAddress, Forecast] = {}
     deployed: set[str] = field(default_factory=set)
     """The source commits of the environments' last runs."""
     uninitialized: set[str] = field(default_factory=set)
 
-    def section(self, name: str) -> Job[EnvironmentReport]:
+    @classmethod
+    def open(cls, workspace: Workspace, request: PlanRequest) -> Self:
+        """Select and render the environments. Raises errors that concern the whole selection."""
+        workspace.listener(Step(None, "planning"))
+        assumed = None
+        if request.promotion is not None:
+            from nyl.engine.promotion.promote import assume_promotion
+
+            assumed = assume_promotion(workspace, request.promotion, request.selection)
+        invocation = open_invocation(
+            workspace,
+            request.selection,
+            request.source,
+            concurrency=request.concurrency,
+            promotions=assumed.snapshot.promotions if assumed else None,
+        )
+        named = units_by_environment(request.units, invocation.order)
+        explained = units_by_environment(request.explain, invocation.order)
+        return cls(invocation, request, named, explained, assumed)
+
+    def report(self) -> Report:
+        """Plan the environments, and add the warnings about the whole project."""
+        invocation = self.invocation
+        request = self.request
+        with closing(invocation.sources):
+            sections = self.sections()
+        if request.fail_on_leaving:
+            sections = tuple(_fail_on_leaving(section) for section in sections)
+        removed = tuple(_removed_environment_warnings(invocation.states, self.deployed)) if request.preview else ()
+        old_names = [warning.environment for warning in removed if warning.environment]
+        sections = tuple(
+            replace(section, diagnostics=tuple(with_rename_step(each, old_names) for each in section.diagnostics))
+            for section in sections
+        )
+        return Report(ReportKind.PLAN, sections, (*removed, *_missing_unit_warnings(invocation, request)))
+
+    def sections(self) -> tuple[EnvironmentReport, ...]:
+        """Plan the environments, producers first."""
+        invocation = self.invocation
+        invocation.states.batch(invocation.order)
+        return invocation.interleave({name: self._section(name) for name in invocation.order})
+
+    def _section(self, name: str) -> Job[EnvironmentReport]:
         """Plan one environment. An error becomes its report."""
         try:
             prepared = self.invocation.prepare(name)
@@ -191,7 +196,9 @@ class _Planner(Struct, dict=True):
         if only is not None:
             check_unit_names(name, only, whole.units)
         snapshot, notices = self._state(whole.environment)
-        prepared = self._affected_part(whole) if name in self.uninitialized else whole
+        prepared = whole
+        if name in self.uninitialized and self.part_without_state is not None:
+            prepared = self.part_without_state(whole)
         with self.invocation.open_slots() as slots:
             start = start_survey(self.invocation, prepared, snapshot, slots, planning=True)
             if len(self.invocation.order) > 1:
@@ -210,23 +217,6 @@ class _Planner(Struct, dict=True):
             warnings += rejected_promotions(self.invocation.states, records, survey.snapshot, Severity.WARNING)
         return replace(survey, warnings=tuple(warnings))
 
-    def _affected_part(self, prepared: PreparedEnvironment) -> PreparedEnvironment:
-        omitted = {address.unit for address in self._unaffected if address.environment == prepared.name}
-        if not omitted:
-            return prepared
-        from nyl.engine.commands.affected_units import without_units
-
-        return without_units(prepared, omitted)
-
-    @cached_property
-    def _unaffected(self) -> frozenset[UnitAddress]:
-        request = self.request
-        if request.base_commit is None or request.units or request.explain:
-            return frozenset()
-        from nyl.engine.commands.affected_units import unaffected_units
-
-        return unaffected_units(self.invocation, request.base_commit)
-
     def _state(self, environment: Environment) -> tuple[StateSnapshot | None, tuple[Diagnostic, ...]]:
         """Return the state to plan against, or None for the stored one, and the warnings about it."""
         if self.assumed:
@@ -239,20 +229,10 @@ class _Planner(Struct, dict=True):
         prepared = survey.prepared
         commit = survey.prepared.source.commit
         only = self.named[name] if self.named is not None else None
-        units = tuple(
-            plan_verdict(prepared.units[unit], survey.resolutions[unit], survey.ledger, commit)
-            for unit in prepared.order
-            if only is None or unit in only
-        )
-        own = own_inputs(self.invocation, prepared, None, survey.promotions)
-        units = tuple(_with_inputs(own, survey, row) if row.verdict in _RUNS else row for row in units)
         leaving = survey.leaving if only is None else ()
+        units = self._declared_units(survey, only)
         if only is None:
-            deleted = planned_deletions(survey.deletions, {entry.unit: entry for entry in leaving})
-            rest = (*(row for row in units if row.unit not in deleted), *planned_rest(survey.deletions).values())
-            documents = survey.deletions.record.documents
-            bound = (replace(row, inputs_digest=incarnation_digest(documents[unit])) for unit, row in deleted.items())
-            units = (*bound, *rest)
+            units = _with_deletions(survey, units)
         units, plan_diagnostics = yield from self._with_driver_plans(survey, units)
         units = tuple(replace(row, moved_from=survey.ledger.moved_from(row.unit)) for row in units)
         declared = self.invocation.workspace.worktree.environments[name]
@@ -290,6 +270,16 @@ class _Planner(Struct, dict=True):
             redeploy=redeploy_command(prepared.environment, survey.snapshot),
             shipments=self._shipments(survey, units),
         )
+
+    def _declared_units(self, survey: Survey, only: frozenset[str] | None) -> tuple[UnitReport, ...]:
+        prepared = survey.prepared
+        own = own_inputs(self.invocation, prepared, None, survey.promotions)
+        units = (
+            plan_verdict(prepared.units[unit], survey.resolutions[unit], survey.ledger, prepared.source.commit)
+            for unit in prepared.order
+            if only is None or unit in only
+        )
+        return tuple(_with_inputs(own, survey, row) if row.verdict in _RUNS else row for row in units)
 
     def _shipments(self, survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Shipment, ...]:
         """List the commits for a chosen version, and in a Markdown report of a deployment."""
@@ -409,6 +399,15 @@ def _with_inputs(own: OwnInputs, survey: Survey, row: UnitReport) -> UnitReport:
     files = own.digest(unit, None) if unit.references and not own.has_fingerprint(unit) else None
     values = own.fingerprint_values(unit, survey.resolutions[row.unit].references)
     return replace(row, inputs_digest=digest(own.promotions.spec(unit)), own_inputs_digest=files, input_values=values)
+
+
+def _with_deletions(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[UnitReport, ...]:
+    """List the units to delete first, each with the digest of its incarnation."""
+    deleted = planned_deletions(survey.deletions, {entry.unit: entry for entry in survey.leaving})
+    documents = survey.deletions.record.documents
+    bound = (replace(row, inputs_digest=incarnation_digest(documents[unit])) for unit, row in deleted.items())
+    kept = (row for row in units if row.unit not in deleted)
+    return (*bound, *kept, *planned_rest(survey.deletions).values())
 
 
 def _permission(survey: Survey, row: UnitReport) -> Permission | None:

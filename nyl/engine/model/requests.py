@@ -129,8 +129,6 @@ class PlanRequest(Struct, frozen=True):
     """The maximum number of parallel units; None uses the project setting."""
     preview: bool = False
     """Also plan blocked units and new environments, and warn about removed environments."""
-    base_branch: str | None = None
-    """The branch that a pull request targets, whose policies also run."""
     reapply: bool = False
     """Plan the `units` even if they are current."""
     promotion: PromotionChoice | None = None
@@ -138,7 +136,7 @@ class PlanRequest(Struct, frozen=True):
     plans_waiting: bool = False
     """Plan the units that wait for a producer, without the other effects of `preview`."""
     base_commit: str | None = None
-    """The tip of `base_branch`. An environment without a state then plans only the units that HEAD affects."""
+    """The tip of a pull request's base. An environment without a state then plans only the units that HEAD affects."""
 
 
 class ReconcileRequest(Struct, frozen=True):

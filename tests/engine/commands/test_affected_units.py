@@ -7,7 +7,7 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.engine.commands.affected_units import unaffected_units, units_to_plan
 from nyl.engine.commands.base_branch import with_base_work
-from nyl.engine.commands.plan import plan
+from nyl.engine.commands.pull_request_plans import plan_pull_request
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import Action, Report
 from nyl.engine.prepare.invocation import open_invocation
@@ -85,8 +85,8 @@ def selected(world: World, **environ: str) -> set[str]:
 
 def planned(world: World, selection: Selection = BOTH, units: tuple[str, ...] = ()) -> Report:
     workspace, source, base = propose(world)
-    request = PlanRequest(selection, units, source, preview=True, base_branch="main", base_commit=base)
-    return with_base_work(workspace, plan(workspace, request), base)
+    request = PlanRequest(selection, units, source, preview=True, base_commit=base)
+    return with_base_work(workspace, plan_pull_request(workspace, request, "main"), base)
 
 
 @pytest.mark.parametrize(

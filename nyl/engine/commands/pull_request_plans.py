@@ -1,0 +1,71 @@
+"""The steps that a plan needs only for a pull request, in the order in which they run.
+
+`plan_pull_request` also serves a merge queue and `nyl plan --base`. `compare_with_base` follows it for an open pull
+request, whose comment decides which destructions the merge approves.
+"""
+
+from collections.abc import Callable, Set
+from functools import cache, partial
+
+from nyl.core.structs import replace
+from nyl.engine.commands.affected_units import unaffected_units, without_units
+from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
+from nyl.engine.commands.plan import Planner
+from nyl.engine.commands.routine_types import with_added_types
+from nyl.engine.model.requests import PlanRequest
+from nyl.engine.model.results import Report
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.scaffold.existing_workflows import action_commands
+from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.units import UnitAddress
+
+
+def plan_pull_request(workspace: Workspace, request: PlanRequest, base_branch: str) -> Report:
+    """Plan a commit that would be merged into `base_branch`."""
+    planner = Planner.open(workspace, request)
+    invocation = planner.invocation
+
+    # The base's policies also run. They arrive with the first fetch of a state.
+    invocation.base_branch = base_branch
+    SourceRemote(workspace).watch([f"refs/heads/{base_branch}"])
+
+    # Without a state every unit has work, so only the affected ones are planned.
+    if request.base_commit is not None and not (request.units or request.explain):
+        unaffected = cache(partial(unaffected_units, invocation, request.base_commit))
+        planner.part_without_state = partial(_affected_part, unaffected)
+
+    report = planner.report()
+
+    # A reviewer must see the edits that relax later reviews.
+    if policies := invocation.load_policies():
+        report = replace(report, policy_changes=policies.changes)
+    if request.source.proposal is not None:
+        report = with_added_types(workspace, report, request.source.proposal.commit, base_branch)
+    return report
+
+
+def compare_with_base(workspace: Workspace, report: Report, base: str) -> Report:
+    """Mark the parts of a plan that commit `base` already has, and warn about changes that have no plan."""
+    compared = with_base_work(workspace, report, base)
+    if _has_pending_work(compared) and _enables_deployments(workspace, base):
+        compared = report
+    return with_unplanned_roots(workspace, compared, base)
+
+
+def _affected_part(unaffected: Callable[[], Set[UnitAddress]], prepared: PreparedEnvironment) -> PreparedEnvironment:
+    omitted = {address.unit for address in unaffected() if address.environment == prepared.name}
+    if not omitted:
+        return prepared
+    return without_units(prepared, omitted)
+
+
+def _has_pending_work(report: Report) -> bool:
+    return any(unit.on_base for section in report.environments for unit in section.units)
+
+
+def _enables_deployments(workspace: Workspace, base: str) -> bool:
+    """Return whether the pull request adds the first workflow that deploys. Its merge then starts all pending work."""
+    before = action_commands(github_files(workspace.tree_at(base)))
+    return "reconcile" not in before and "reconcile" in action_commands(github_files(workspace.root))
