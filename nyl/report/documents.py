@@ -283,7 +283,11 @@ def _preview(preview: Preview) -> Document:
         "unknown": list(preview.unknown),
         "unchanged": preview.unchanged,
         **_without_none(
-            {"fingerprintValues": preview.fingerprint_values, "provisionalValues": preview.provisional_values or None}
+            {
+                "fingerprintValues": preview.fingerprint_values,
+                "provisionalValues": preview.provisional_values or None,
+                "outputsRuns": preview.outputs_runs or None,
+            }
         ),
     }
 

@@ -41,7 +41,11 @@ class Succeeded:
     warnings: tuple[str, ...] = field(default=(), compare=False)
     """The text of each warning that the tool printed. Comments show them; they are never stored."""
     same_outputs_as: str = field(default="", compare=False)
-    """For nyl's own drivers: the claimed version of the resource before the execution, if no output has changed."""
+    """For nyl's own drivers: like `same_resources_as`, if no output has changed either."""
+    same_resources_as: str = field(default="", compare=False)
+    """For nyl's own drivers: the state's claimed version before the execution, if no resource was lost or replaced."""
+    removes_output: bool = field(default=False, compare=False)
+    """For nyl's own drivers: whether an output of the state was removed."""
 
 
 @dataclass(frozen=True)
@@ -176,7 +180,9 @@ class Planned:
     sections: tuple[PlanSection, ...] = field(default=(), compare=False)
     """Divides all of `text`, so that Markdown reports can shorten each diff separately. For nyl's own drivers."""
     same_outputs_as: str = field(default="", compare=False)
-    """For nyl's own drivers: the claimed version of the resource, if the execution would change no output."""
+    """For nyl's own drivers: the state's claimed version, if the execution would keep its outputs and resources."""
+    removes_output: bool = field(default=False, compare=False)
+    """For nyl's own drivers: whether the execution would remove an output of the state."""
 
 
 PlanOutcome = Planned | Failed

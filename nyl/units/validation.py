@@ -404,7 +404,16 @@ def _check_success(unit: ResolvedUnit, context: UnitContext, answer: Succeeded) 
         )
     attestations = _check_attestations(unit, context, answer.attestations)
     warnings = tuple(answer.warnings)
-    return Succeeded(checked.stored, plain.artifacts, plain.versions, attestations, warnings, answer.same_outputs_as)
+    return Succeeded(
+        checked.stored,
+        plain.artifacts,
+        plain.versions,
+        attestations,
+        warnings,
+        answer.same_outputs_as,
+        answer.same_resources_as,
+        bool(answer.removes_output),
+    )
 
 
 def _is_temporary_path(unit: ResolvedUnit, context: UnitContext, value: object) -> bool:

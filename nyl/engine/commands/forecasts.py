@@ -28,7 +28,7 @@ from nyl.engine.model.references import Reference
 from nyl.engine.model.results import Action, Explanation, Preview, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason, key_for_receipt
@@ -36,6 +36,7 @@ from nyl.engine.rules.drift import drift_of
 from nyl.engine.rules.execution_key import (
     as_last_executed,
     changed_inputs,
+    outputs_run,
     rerun_dependencies,
     rerun_reason,
     with_dependency_keys,
@@ -44,7 +45,7 @@ from nyl.engine.rules.execution_key import (
 )
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.readers import keeps_outputs
+from nyl.engine.rules.readers import is_recorded_state, new_replacement, read_producers
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait
@@ -71,7 +72,12 @@ class Forecast(Struct, frozen=True):
     assumed: bool = False
     """Whether the forecast depends on assumed or unknown inputs."""
     keeps_outputs: bool = False
-    """Whether its plan changes no output, so that the readers of its Terraform state get no work."""
+    """Whether its plan keeps all outputs and resources, so that the readers of its Terraform state get no work."""
+    has_state: bool = False
+    """Whether it is a Terraform unit that may run."""
+    replaces: bool = False
+    """Whether its plan, or that of a state that it reads, deletes or replaces a resource."""
+    removes_output: bool = False
 
     def value(self, reference: Reference) -> tuple[Any, bool] | None:
         """Return a reference's value and whether it is assumed, or None if it is unknown."""
@@ -128,7 +134,7 @@ class Previews(Struct):
                     if name in self.rows:
                         self._update(name, verdict=Action.NONE, reason=kept_reason(resolution.kept_commit), stop=None)
             elif self._may_run(unit, resolution):
-                self.forecasts[self._address(name)] = Forecast(self._recorded(name), assumed=True)
+                self._store(name, Forecast(self._recorded(name), assumed=True))
                 if name in self.rows:
                     row = self.rows[name] = with_wait(self.survey, self.rows[name], self._awaited(unit, resolution))
                     explanation = _explain_own_inputs(row, ledger, has_fingerprint=own.has_fingerprint(unit))
@@ -205,18 +211,59 @@ class Previews(Struct):
     def _forecast_plan(
         self, name: str, forecast: Forecast, outcome: PlanOutcome | SpooledPlan | None, decision: Decision
     ) -> None:
-        """Store a unit's forecast, with what its plan says about its outputs."""
+        """Store a unit's forecast, with its plan's effect on its consumers."""
         if isinstance(outcome, Planned | SpooledPlan):
             planned = load_plan(outcome)
-            ledger = self.survey.ledger
-            keeps = keeps_outputs(planned.same_outputs_as, decision, ledger.desired_of(name), ledger.observed_of(name))
-            forecast = replace(forecast, outputs=planned.outputs or {}, keeps_outputs=keeps)
-        self.forecasts[self._address(name)] = forecast
+            unit = self.survey.prepared.units[name]
+            destroys = any(change.is_destructive for change in planned.resources or ())
+            forecast = replace(
+                forecast,
+                outputs=planned.outputs or {},
+                keeps_outputs=self._keeps_outputs(unit, planned, decision),
+                replaces=destroys or self._reads_replacement(unit),
+                removes_output=planned.removes_output,
+            )
+        self._store(name, forecast)
+
+    def _store(self, name: str, forecast: Forecast) -> None:
+        has_state = is_terraform(self.survey.prepared.units[name].rendered)
+        self.forecasts[self._address(name)] = replace(forecast, has_state=has_state)
+
+    def _keeps_outputs(self, unit: CheckedUnit, planned: Planned, decision: Decision) -> bool:
+        ledger = self.survey.ledger
+        observed = ledger.observed_of(unit.name)
+        if observed is None or observed.receipt is None:
+            return False
+        if not is_recorded_state(planned.same_outputs_as, decision, ledger.desired_of(unit.name), observed):
+            return False
+        producers = (each.recorded.receipt for each in self._read_forecasts(unit).values() if each.recorded)
+        return new_replacement(observed.receipt, producers) is None
+
+    def _read_forecasts(self, unit: CheckedUnit) -> dict[UnitAddress, Forecast]:
+        """Return the forecasts of the producers whose states a unit may read."""
+        producers = self.survey.resolutions[unit.name].producers
+        read = read_producers(unit.rendered, self.survey.prepared.name)
+        return {address: self._forecast(unit.name, address) for address in read if address in producers}
 
     def _reads_changing_outputs(self, unit: CheckedUnit) -> bool:
         """Return whether a producer may change the outputs of a Terraform state that the unit reads."""
-        forecasts = (self._forecast(unit.name, address) for address in self._followed(unit))
-        return any(each.runs and not each.keeps_outputs for each in forecasts)
+        forecasts = self._read_forecasts(unit).items()
+        read = (each for address, each in forecasts if each.has_state or address in unit.rendered.followed)
+        return any(each.runs and not each.keeps_outputs for each in read)
+
+    def _reads_replacement(self, unit: CheckedUnit) -> bool:
+        return any(each.has_state and each.replaces for each in self._read_forecasts(unit).values())
+
+    def _outputs_runs(self, unit: CheckedUnit) -> dict[str, str | None]:
+        """Identify the Terraform states that a preview reads, so that `--plan` can accept their new outputs."""
+        states = {address: each for address, each in self._read_forecasts(unit).items() if each.has_state}
+        # Without an output, `try()` would apply a fallback that no one has seen.
+        if not is_terraform(unit.rendered) or any(each.removes_output for each in states.values()):
+            return {}
+        return {
+            str(address): outputs_run(each.recorded.receipt) if each.recorded else None
+            for address, each in states.items()
+        }
 
     def _follows_unread_change(self, unit: CheckedUnit) -> bool:
         """Return whether a `dependsOn` producer runs first. It may change any value that the unit looks up."""
@@ -260,15 +307,17 @@ class Previews(Struct):
         receipts = {address: producer.receipt for address, producer in followed.items() if producer}
         inputs = with_followed_runs(inputs, key, receipt, receipts)
         has_run = self._dependency_has_run(unit, spec, inputs, receipt)
-        decision = self._decide(name, key, reruns=has_run or self._will_rerun(unit, spec))
+        decision = self._decide(
+            name, key, reruns=has_run or self._will_rerun(unit, spec) or self._reads_replacement(unit)
+        )
         if_outputs_change = decision.status is DecisionStatus.CURRENT and self._reads_changing_outputs(unit)
         if if_outputs_change:
             decision = self._decide(name, key, reruns=True)
         runs = decision.status is DecisionStatus.READY
-        self.forecasts[self._address(name)] = Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed))
+        self._store(name, Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed)))
         kept = values if own.has_fingerprint(unit) else None
         preview = replace(preview, assumed=tuple(assumed), unchanged=not runs, fingerprint_values=kept)
-        preview = replace(preview, if_outputs_change=if_outputs_change)
+        preview = replace(preview, if_outputs_change=if_outputs_change, outputs_runs=self._outputs_runs(unit))
         # A new unit has no resources to destroy, so its work stays with that of its producers.
         if receipt and self._decide(name, key, reruns=has_run).status is DecisionStatus.READY:
             preview = replace(preview, independent_of=self._unrelated_producers(unit, spec, values))

@@ -23,16 +23,17 @@ from nyl.engine.execution.records import (
     with_secret_ranges,
 )
 from nyl.engine.prepare.recorded_units import RecordedUnit
-from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
+from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.attempts import start_record, with_own_version, without_start
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.permissions import Permission, allowed_change
-from nyl.engine.rules.readers import keeps_outputs, with_outputs_of
+from nyl.engine.rules.readers import read_producers, with_state_changes
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit, Work
+from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit, Receipt, Work
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy
 from nyl.units.outcomes import Failed, InspectOutcome, NotApplied, Outcome, Succeeded, Uncertain, Unknown
 
@@ -69,6 +70,8 @@ class Executions(Struct, frozen=True):
     is_preview: bool = False
     _previous: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""
+    _read: dict[str, list[Receipt]] = {}
+    """The receipts of each unit's `read_producers` at its start."""
 
     @property
     def ledger(self) -> Ledger:
@@ -126,6 +129,8 @@ class Executions(Struct, frozen=True):
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
         self._previous[name] = recorded
+        producers = map(resolution.producers.get, read_producers(unit.rendered, self.facts.environment))
+        self._read[name] = [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
         document = desired_document(self.facts, unit, resolution, recorded)
         document = with_secret_ranges(self.facts, document)
         document = start_record(document, recorded, observed)
@@ -209,10 +214,14 @@ class Executions(Struct, frozen=True):
         result = receipt_checkpoint(
             self.facts, started.unit, started.document, outcome, ended.began_at, ended.ended_at, approval
         )
-        before = self.ledger.observed_of(ended.unit)
-        if before and keeps_outputs(outcome.same_outputs_as, started.decision, self._previous[ended.unit], before):
-            return replace(result, observed=with_outputs_of(result.observed, before))
-        return result
+        if not is_terraform(started.unit.rendered):
+            return result
+        name = ended.unit
+        receipt = result.observed.receipt
+        assert receipt is not None
+        before = self.ledger.observed_of(name)
+        receipt = with_state_changes(receipt, outcome, started.decision, self._previous[name], before, self._read[name])
+        return replace(result, observed=replace(result.observed, receipt=receipt))
 
     def renew(self, names: Iterable[str]) -> None:
         """Resolve the units and their dependents again."""

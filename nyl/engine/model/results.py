@@ -153,6 +153,8 @@ class Preview(Struct, frozen=True):
     """The producers without whose work the unit would run too, with the same provisional plan."""
     if_outputs_change: bool = False
     """Whether the unit runs only if the outputs of a Terraform state that it reads change."""
+    outputs_runs: Mapping[str, str | None] = {}
+    """For each Terraform producer that may run first, the run that last changed its outputs, or None if it is new."""
 
 
 class ValueChange(Struct, frozen=True):

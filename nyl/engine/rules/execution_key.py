@@ -101,10 +101,15 @@ def with_dependency_runs(
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
 
 
+def outputs_run(receipt: Receipt) -> str:
+    """Return the run that may last have changed one of a producer's outputs or replaced one of its resources."""
+    return receipt.outputs_run or receipt.run
+
+
 def with_followed_runs(
     inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
 ) -> InputRecord:
-    """Add the run that last changed an output or replaced a resource of each producer whose state a unit reads.
+    """Add the `outputs_run` of each producer whose resources a unit reads.
 
     `key` is the unit's execution key. A receipt does not name a producer that nyl has linked only since. The unit read
     the resource anyway, so it runs again only if it missed a change.
@@ -119,7 +124,7 @@ def with_followed_runs(
             if recorded == producer.run:
                 runs[str(address)] = producer.run
                 continue
-        runs[str(address)] = producer.outputs_run or producer.run
+        runs[str(address)] = outputs_run(producer)
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
 
 

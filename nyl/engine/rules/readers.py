@@ -1,37 +1,84 @@
 """Decide whether the execution of a unit gives work to the readers of its Terraform state.
 
-A remote state exposes only outputs. Receipts never store sensitive ones, so the driver compares the outputs before and
-after an apply. That is enough only if the state is still the one that the last receipt left.
+Suppose that `roles` reads the endpoint of `db` and creates a role there. It has to run if the endpoint changes, and
+also if the server is replaced under the same name. A replacement concerns the readers of `roles` too, because `roles`
+may only pass the endpoint on.
+
+Receipts store neither resources nor sensitive outputs, so the driver compares the state before and after an apply.
+That is enough only if the state is still the one that the last receipt left.
 """
 
+from collections.abc import Iterable
+
+from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.decision import Decision
+from nyl.engine.rules.execution_key import outputs_run, rerun_dependencies
 from nyl.engine.rules.holds import repair_of
-from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.project.units import RenderedUnit, UnitAddress
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Receipt
+from nyl.units.outcomes import Succeeded
 
 
-def keeps_outputs(
-    same_outputs_as: str, decision: Decision, recorded: DesiredUnit | None, observed: ObservedUnit | None
+def read_producers(unit: RenderedUnit, environment: str) -> list[UnitAddress]:
+    """Return the producers whose states a unit may read.
+
+    Terragrunt's dependencies have `rerun: true`, as do the remote states that nyl cannot match with a unit.
+    """
+    written = (address.seen_from(environment) for address in rerun_dependencies(unit.spec))
+    return [*unit.followed, *written]
+
+
+def is_recorded_state(
+    version: str, decision: Decision, recorded: DesiredUnit | None, observed: ObservedUnit | None
 ) -> bool:
-    """Return whether a plan or an execution leaves the outputs as they were at the unit's last receipt.
+    """Return whether a version of a unit's Terraform state is the one that its last receipt left.
 
-    `same_outputs_as` comes from the driver's outcome. The documents are those from before the execution.
+    `version` comes from the driver's outcome. The documents are those from before the execution.
     """
     if observed is None or observed.receipt is None:
         return False
-    # A reader may have seen the outputs of a failed apply or a manual change, even if they have been reverted.
+    # A failed apply or a manual change may have replaced a resource or changed an output, even if it was reverted.
     if observed.condition or has_attempt(recorded, observed) or repair_of(observed):
         return False
     if decision.drifted or decision.restores:
         return False
-    return bool(same_outputs_as) and same_outputs_as in observed.claims.values()
+    return bool(version) and version in observed.claims.values()
 
 
-def with_outputs_of(observed: ObservedUnit, before: ObservedUnit) -> ObservedUnit:
-    """Record in a new receipt that it keeps the outputs of the previous one, so that its readers stay current."""
-    assert observed.receipt is not None
-    assert before.receipt is not None
-    run = before.receipt.outputs_run or before.receipt.run
-    changed_at = before.receipt.outputs_changed_at or before.receipt.finished_at
-    return replace(observed, receipt=replace(observed.receipt, outputs_run=run, outputs_changed_at=changed_at))
+def new_replacement(reader: Receipt, producers: Iterable[Receipt]) -> Instant | None:
+    """Return the time of the producers' last replacement, unless the reader's receipt has already passed it on."""
+    latest = max((each.replaced_at for each in producers if each.replaced_at), default=None)
+    if latest and reader.replaced_at and latest <= reader.replaced_at:
+        return None
+    return latest
+
+
+def with_state_changes(
+    receipt: Receipt,
+    outcome: Succeeded,
+    decision: Decision,
+    recorded: DesiredUnit | None,
+    observed: ObservedUnit | None,
+    producers: Iterable[Receipt],
+) -> Receipt:
+    """Record in a Terraform unit's new receipt when its outputs last changed, and when a resource was last replaced.
+
+    `recorded` and `observed` are the documents from before the execution. `producers` are the `read_producers`.
+    """
+    receipt = replace(receipt, removed_output=outcome.removes_output)
+    before = observed.receipt if observed else None
+    if before is None or not is_recorded_state(outcome.same_resources_as, decision, recorded, observed):
+        return replace(receipt, replaced_at=receipt.finished_at)
+    if replaced_at := new_replacement(before, producers):
+        return replace(receipt, replaced_at=replaced_at)
+    if not outcome.same_outputs_as:
+        return replace(receipt, replaced_at=before.replaced_at)
+    return replace(
+        receipt,
+        outputs_run=outputs_run(before),
+        outputs_changed_at=before.outputs_changed_at or before.finished_at,
+        replaced_at=before.replaced_at,
+        removed_output=before.removed_output,
+    )

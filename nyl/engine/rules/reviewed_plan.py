@@ -14,6 +14,7 @@ from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
+from nyl.engine.rules.execution_key import outputs_run
 from nyl.engine.rules.permissions import (
     NOT_REVIEWED,
     UNSEEN_TEARDOWN,
@@ -22,7 +23,8 @@ from nyl.engine.rules.permissions import (
     Permission,
     guarded,
 )
-from nyl.state.model.documents import DesiredUnit
+from nyl.project.units import UnitAddress
+from nyl.state.model.documents import DesiredUnit, Receipt
 from nyl.units.outcomes import ResourceChange, ResourceValues
 
 Sha256Digest = Annotated[str, msgspec.Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
@@ -31,6 +33,7 @@ Sha256Digest = Annotated[str, msgspec.Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
 class _Preview(Struct, frozen=True, rename="camel"):
     fingerprint_values: Mapping[str, Any] | None = None
     provisional_values: Mapping[str, str | None] = {}
+    outputs_runs: Mapping[str, str | None] = {}
 
 
 class ReviewedUnit(Struct, frozen=True, rename="camel"):
@@ -158,6 +161,28 @@ def review_execution(
         if entry.own_inputs_digest != own_inputs(None):
             return _refuse("its own inputs changed after the plan")
     return _below(_planned_ceiling(entry) if reports_digest else None)
+
+
+def after_producers(
+    review: ReviewDecision, entry: ReviewedUnit | None, producers: Mapping[UnitAddress, Receipt]
+) -> ReviewDecision:
+    """Also cover a reader's creations and updates if a state that it reads has changed since the preview.
+
+    The preview could only read the old state. `producers` has the receipts with which the reader starts.
+    """
+    if entry is None or review.limit is None:
+        return review
+    previewed = entry.preview.outputs_runs
+    changed = [
+        receipt
+        for address, receipt in producers.items()
+        if str(address) in previewed and previewed[str(address)] != outputs_run(receipt)
+    ]
+    # Without the output, `try()` would apply a fallback that no one has seen.
+    if not changed or any(receipt.removed_output for receipt in changed):
+        return review
+    ceiling = replace(review.limit.ceiling, ignores_updates=True)
+    return replace(review, limit=replace(review.limit, ceiling=ceiling))
 
 
 def review_deletion(

@@ -1,6 +1,7 @@
 """Limit executions and deletions by the reviewed plan, the plans that a person saw, --no-destroy and a newer tip."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from msgspec import Struct
@@ -9,6 +10,7 @@ from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.declarations import RecordedKinds
@@ -17,12 +19,14 @@ from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedPlan,
+    after_producers,
     limit_teardown_to_shown,
     review_deletion,
 )
 from nyl.engine.run.newer_tip import NewerTip
 from nyl.engine.run.own_inputs import OwnInputs
-from nyl.state.model.documents import DesiredUnit, ObservedUnit
+from nyl.project.units import UnitAddress
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Receipt
 from nyl.units.driver import Capability
 
 
@@ -36,12 +40,14 @@ class Reviews(Struct, frozen=True):
     tip: NewerTip | None
     observed: Callable[[str], ObservedUnit | None]
     no_destroy: bool = False
+    producers: Callable[[CheckedUnit], Mapping[UnitAddress, Receipt]] = lambda _unit: {}
 
     def execution(self, unit: CheckedUnit, key: str, references: Mapping[str, Any]) -> ReviewDecision:
         """Review a unit that is about to run."""
         review = ReviewDecision()
         if self.plan:
             review = self.own.review(self.plan, unit, key, references)
+            review = after_producers(review, self.plan.units.get(unit.name), self.producers(unit))
         # The other limits concern the changes in a driver's plan, so they cannot apply to a unit without one.
         if Capability.PLAN not in unit.driver.capabilities(unit.rendered.spec):
             return review
@@ -96,6 +102,20 @@ def limit_work(
         # The resolver gets a new ledger after a conflict, so look it up on each call.
         return resolver.ledger.observed_of(name)
 
-    reviews = Reviews(own, lifecycle.kinds, plan, shown, tip, observed, no_destroy)
+    reviews = Reviews(
+        own, lifecycle.kinds, plan, shown, tip, observed, no_destroy, partial(_producer_receipts, resolver)
+    )
     resolver.review_with(reviews.execution)
     lifecycle.review_with(reviews.deletion)
+
+
+def _producer_receipts(resolver: Resolver, unit: CheckedUnit) -> dict[UnitAddress, Receipt]:
+    """Return the latest receipts of a unit's producers."""
+    resolved = resolver.resolutions[unit.name].producers
+    receipts = {address: each.receipt for address, each in resolved.items() if isinstance(each, ProducerReceipt)}
+    # The unit is being resolved again, so its last resolution lacks the results that have just unblocked it.
+    for name in unit.needs:
+        observed = resolver.ledger.observed_of(name)
+        if observed and observed.receipt:
+            receipts[UnitAddress(name)] = observed.receipt
+    return receipts

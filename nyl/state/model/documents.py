@@ -281,9 +281,13 @@ class Receipt(Document, frozen=True):
     reported_rotations: Mapping[str, str] = {}
     """The versions of the SOPS secrets that other units had yet to receive when the run started."""
     outputs_run: str | None = None
-    """The earlier run that may last have changed an output of the Terraform state, if this one changed none."""
+    """The earlier run that may last have changed a Terraform output or replaced a resource, if this one did not."""
     outputs_changed_at: Instant | None = None
     """When the execution of `outputs_run` finished."""
+    replaced_at: Instant | None = None
+    """When a resource may last have been deleted or replaced, in this Terraform state or in one that it reads."""
+    removed_output: bool = False
+    """Whether the last change to the Terraform state's outputs removed one."""
 
 
 class Work(StrEnum):

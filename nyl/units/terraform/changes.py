@@ -65,6 +65,7 @@ class Change(Struct, frozen=True):
     values: ResourceValues = {}
     changes_outputs: bool = True
     """Whether any output changes or is unknown, including a sensitive one."""
+    removes_output: bool = False
 
 
 class ShownPlan(Struct, frozen=True):
@@ -148,6 +149,7 @@ def read_plan(
             dict(_known_outputs(plan.get("output_changes", {}))),
             hasher.resources(changed) | hasher.invocations(invocations),
             bool(outputs),
+            any(map(_is_removed, plan.get("output_changes", {}).values())),
         )
         complete = plan.get("complete") is not False and not plan.get("deferred_changes")
         return ShownPlan(change, _read_declarations(plan), complete)
@@ -356,6 +358,11 @@ def _known_outputs(changes: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[s
     for name, change in changes.items():
         if not _is_marked([change.get("after_unknown"), change.get("after_sensitive")]):
             yield name, _with_floats(change.get("after"))
+
+
+def _is_removed(output: Mapping[str, Any]) -> bool:
+    """Return whether an output is deleted or becomes null. The state omits it in both cases."""
+    return output.get("before") is not None and output.get("after") is None and not output.get("after_unknown")
 
 
 def _is_marked(mask: Any) -> bool:

@@ -231,7 +231,7 @@ class TerraformDriver:
         make = partial(make_plan, destroy=destroy, lock=False, state=StateUse.CLAIM)
         try:
             with self._plan_allowing_mocks(unit, context, Preparation(before_init=before_init), make) as plan:
-                planned = plan.without_text()
+                planned = replace(plan.without_text(), removes_output=plan.shown.change.removes_output)
                 if plan.partial:
                     context.warn(
                         f"The plan covers only part of the module, because of {plan.partial}.",
@@ -390,6 +390,8 @@ def _apply(plan: _Plan, version: str) -> Succeeded:
         versions={workdir.binary.program: version},
         warnings=warnings,
         same_outputs_as=plan.claimed_state if applied.keeps_outputs and applied.keeps_resources else "",
+        same_resources_as=plan.claimed_state if applied.keeps_resources else "",
+        removes_output=applied.removes_output,
     )
 
 

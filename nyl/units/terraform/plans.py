@@ -120,6 +120,7 @@ class Applied(Struct, frozen=True):
     """Whether all outputs are known to be unchanged, including sensitive ones."""
     keeps_resources: bool
     """Whether it is known that no resource was deleted, replaced or created again."""
+    removes_output: bool
 
 
 def make_plan(
@@ -245,29 +246,35 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
         if plan.prior and (serial := _new_serial(plan, plan.prior, applied, time.monotonic() - started)):
             known.update(lineage=plan.prior.lineage, serial=serial)
     held.release()
-    return Applied(applied, _keeps_outputs(plan, applied, known), _keeps_resources(workdir, plan, applied))
+    if plan.is_empty:
+        return Applied(applied, keeps_outputs=True, keeps_resources=True, removes_output=False)
+    # The plan cannot tell: an unknown value often stays the same, and older providers may change a known one.
+    outputs = outputs_of(known) if "outputs" in known else applied.all_outputs
+    return Applied(
+        applied,
+        keeps_outputs=_keeps_outputs(plan.stored, outputs),
+        keeps_resources=_keeps_resources(workdir, plan, applied),
+        removes_output=_removes_output(plan.stored, outputs),
+    )
 
 
 def _keeps_resources(workdir: Workdir, plan: SavedPlan, applied: "ApplyMessages") -> bool:
-    if plan.is_empty:
-        return True
     if plan.stored is None or not applied.is_complete:
         return False
     destroyed = with_routine(applied.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
     return keeps_resources([*destroyed, *applied.created(), *applied.moved], plan.stored.addresses)
 
 
-def _keeps_outputs(plan: SavedPlan, applied: "ApplyMessages", state: Mapping[str, Any]) -> bool:
-    """Compare the outputs before and after an apply. `state` is the new state, if it was read.
-
-    The plan cannot tell: an unknown value often stays the same, and older providers may change a known one.
-    """
-    if plan.is_empty:
-        return True
-    after = outputs_of(state) if "outputs" in state else applied.all_outputs
-    if plan.stored is None or after is None:
+def _keeps_outputs(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
+    if before is None or outputs is None:
         return False
-    return json.dumps(plan.stored.outputs, sort_keys=True) == json.dumps(after, sort_keys=True)
+    return json.dumps(before.outputs, sort_keys=True) == json.dumps(outputs, sort_keys=True)
+
+
+def _removes_output(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
+    if before is None or outputs is None:
+        return False
+    return not before.outputs.keys() <= outputs.keys()
 
 
 def plan_text(workdir: Workdir, plan: SavedPlan) -> str:

@@ -16,6 +16,7 @@ from nyl.engine.rules.reviewed_plan import (
     ReviewedUnit,
     ShownUnit,
     _Preview,
+    after_producers,
     as_permission,
     incarnation_digest,
     limit_teardown_to_shown,
@@ -23,8 +24,9 @@ from nyl.engine.rules.reviewed_plan import (
     review_execution,
 )
 from nyl.project.resources import Enforcement
+from nyl.project.units import UnitAddress
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
-from tests.engine.builders import KEY, OTHER_KEY, desired
+from tests.engine.builders import KEY, OTHER_KEY, desired, receipt
 from tests.engine.rules.tables import table, with_identity
 
 _ACTIONS = {action.value for action in ResourceAction}
@@ -72,6 +74,28 @@ def test_a_changed_assumption_covers_only_creations_and_updates(previewed, provi
     entry = ReviewedUnit("Any", Action.BLOCKED, inputs_digest="a", resources=resources, may_run=True, preview=preview)
     review = review_execution(entry, "Any", "key", lambda _: "a", reports_digest=True, references={"/id": "new"})
     assert _covered(review.limit) == covered
+
+
+@pytest.mark.parametrize(
+    ("previewed", "covered"),
+    [
+        ({}, set()),
+        ({"net": "new", "tagged": "old"}, set()),
+        ({"net": "old"}, {"create", "update"}),
+        ({"net": None}, {"create", "update"}),
+        ({"net": "old", "renamed": "new"}, {"create", "update"}),
+        ({"net": "old", "renamed": "old"}, set()),
+    ],
+)
+def test_a_changed_state_covers_creations_and_updates_unless_it_lost_an_output(previewed, covered):
+    producers = {
+        UnitAddress("net"): receipt(run="new"),
+        UnitAddress("tagged"): receipt(run="new", outputs_run="old"),
+        UnitAddress("renamed"): receipt(run="new", removed_output=True),
+    }
+    entry = ReviewedUnit("Any", Action.BLOCKED, preview=_Preview(outputs_runs=previewed))
+    assert _covered(after_producers(ReviewDecision(limit=below(resources=())), entry, producers).limit) == covered
+    assert after_producers(ReviewDecision("refused"), entry, producers) == ReviewDecision("refused")
 
 
 @pytest.mark.parametrize(

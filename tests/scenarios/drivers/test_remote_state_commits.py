@@ -139,45 +139,90 @@ def test_a_reviewed_plan_covers_the_readers_of_a_changed_root(world):
         assert executed(world, *BOTH, "--plan", plan) == expected
 
 
-def write_chained(world, address, producer, tag, public, secret, fails=False):
-    """Write a root that stores the outputs of `producer`. A failing apply still writes its own outputs."""
+def reviewed(world, *arguments):
+    """Plan, and return the arguments that apply that plan."""
+    file = world.tmp / "plan.json"
+    file.write_text(world.plan(*arguments, "--preview").stdout)
+    return (*arguments, "--plan", file)
+
+
+def server(generation):
+    return f'resource "terraform_data" "server" {{ triggers_replace = {generation} }}\n'
+
+
+def test_a_replacement_reaches_indirect_readers_through_a_root_without_changes(world):
+    declare_root(declare_root(declare_root(world, DNS, extra=server(1)), DB, DNS), APP, DB)
+    world.initialise("dev", "shared").reconcile(*BOTH)
+    write_root(world, DNS, extra=server(2)).commit()
+    assert executed(world, "-e", "shared") == {DNS}
+    assert not world.plan("-e", "dev", "--preview").unit("app")["preview"]["unchanged"]
+    assert executed(world, "-e", "dev") == {DB, APP}
+
+
+def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_output(world):
+    rule = 'resource "terraform_data" "rule" { input = try(data.terraform_remote_state.r0.outputs.cidr, "any") }'
+    declare_root(declare_root(world, DNS, extra='output "cidr" { value = "a" }'), APP, DNS, extra=rule)
+    world.initialise("dev", "shared").reconcile(*BOTH)
+    write_root(world, DNS, extra='output "cidr" { value = "b" }').commit()
+    assert executed(world, *reviewed(world, *BOTH)) == {DNS, APP}
+
+    write_root(world, DNS, extra='output "range" { value = "b" }').commit()
+    assert world.reconcile(*reviewed(world, *BOTH), exits=2).verdicts("dev") == {"app": "awaiting-approval"}
+
+
+def write_chained(world, address, producer, tag, public, secret, generation, fails=False):
+    """Write a root that stores the outputs of `producer`, and creates a directory inside that of `producer`.
+
+    A new `generation` replaces the directory with an empty one. A failing apply does that too, and writes its outputs.
+    """
     read = "data.terraform_remote_state.r0.outputs"
+    parent = f"${{{read}.directory}}" if producer else world.tmp
     extra = f'''
         resource "terraform_data" "tag" {{ input = ["{tag}", {f"{read}.secret" if producer else "null"}] }}
+        resource "local_file" "marker" {{
+          filename = "{parent}/inner/marker"
+          content  = "{generation}"
+          provisioner "local-exec" {{ command = "rm -rf '{parent}/inner/inner'" }}
+        }}
+        output "directory" {{ value = dirname(local_file.marker.filename) }}
         output "secret" {{
           value     = "{secret}"
           sensitive = true
         }}
         '''
     if fails:
-        extra += 'resource "terraform_data" "fail" {\nprovisioner "local-exec" { command = "false" }\n}\n'
+        # Unlike a failed provisioner, this leaves no tainted resource whose deletion would run the readers anyway.
+        extra += 'resource "local_file" "fail" {\nfilename = "${local_file.marker.filename}/x"\ncontent = ""\n}\n'
     write_root(world, address, *filter(None, [producer]), value=public, extra=extra)
 
 
-def test_readers_run_only_for_changed_outputs_in_twenty_random_commits(world):
+def test_readers_run_only_for_new_outputs_and_replacements_in_twenty_random_commits(world):
+    tools.providers()
     chain = {"dev/net": None, DB: "dev/net", APP: DB}
-    values = {root: {"tag": 0, "public": 0, "secret": 0} for root in chain}
+    reach = {"tag": 1, "secret": 2, "public": 3, "generation": 3}
+    values = {root: dict.fromkeys(reach, 0) for root in chain}
     for root, producer in chain.items():
         write_chained(declare_root(world, root), root, producer, **values[root])
         tofu(world, root, "init")
     world.initialise("dev").reconcile()
-    choose = random.Random(int(os.environ.get("SEED", 4)))
+    choose = random.Random(int(os.environ.get("SEED", 8)))
     failed = None
     for number in range(1, 21):
-        root, name = choose.choice(list(chain)), choose.choice(["tag", "public", "secret"])
+        root, name = choose.choice(list(chain)), choose.choice(list(reach))
         values[root][name] = number
         fails = failed is None and choose.random() < 0.25
         for each, producer in chain.items():
             write_chained(world, each, producer, **values[each], fails=fails and each == root)
         world.commit()
+        arguments = reviewed(world, "-e", "dev")
         if fails:
-            world.reconcile(exits=3)
+            world.reconcile(*arguments, exits=3)
             failed = root
             continue
 
-        ran = executed(world, "-e", "dev")
+        ran = executed(world, *arguments)
         below = list(chain)[list(chain).index(root) :]
-        assert failed or ran == set({"tag": below[:1], "secret": below[:2], "public": below}[name]), number
+        assert failed or ran == set(below[: reach[name]]), number
         for each in chain:
             tofu(world, each, "plan", "-detailed-exitcode")
         failed = None

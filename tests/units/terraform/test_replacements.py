@@ -45,3 +45,11 @@ def test_only_a_routine_replacement_leaves_the_readers_current(module, routine):
     module.spec["routineReplacements"] = routine
     module.applied(size=1)
     assert bool(module.planned(size=2).same_outputs_as) == bool(module.apply().same_outputs_as) == bool(routine)
+
+
+@pytest.mark.tools
+def test_an_output_that_becomes_null_is_removed(module):
+    module.write(LOCAL + 'variable "size" {}\noutput "size" { value = var.size > 2 ? null : var.size }\n')
+    module.applied(size=1)
+    assert (module.planned(size=2).removes_output, module.apply().removes_output) == (False, False)
+    assert (module.planned(size=3).removes_output, module.apply().removes_output) == (True, True)
