@@ -15,6 +15,7 @@ from nyl.project.files.paths import check_no_symlink
 
 _TEMPLATES = Path(__file__).parent / "templates"
 _KUBERNETES = Path(__file__).parent / "kubernetes/templates"
+_TEMPLATE_SUFFIXES = (".yaml", ".toml", ".txt")
 _LOCAL_PUBLICATION = (
     b"    repository: {repoURL: .}  # This repository has no remote. Remove the line after adding one.\n"
 )
@@ -73,7 +74,7 @@ def _write_project(folder: Path, files: Mapping[str, bytes], environ: Mapping[st
 
 
 def _template_files(directory: Path) -> dict[str, bytes]:
-    paths = sorted(path for path in directory.rglob("*") if path.is_file() and path.suffix in (".yaml", ".toml"))
+    paths = sorted(path for path in directory.rglob("*") if path.is_file() and path.suffix in _TEMPLATE_SUFFIXES)
     return {path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}
 
 

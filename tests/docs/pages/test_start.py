@@ -31,20 +31,25 @@ touch migrations/002-orders.sql && git add -A && git commit -q -m 'Add orders'
 
 def test_readme_runs_only_the_new_migration(tmp_path: Path) -> None:
     tofu()
-    *_, declare, reconcile = steps("README.md")
+    *_, declare, reconcile, _install_hook, _push = steps("README.md")
     output = follow(tmp_path, declare, Step(_DEPLOY_AND_ADD_A_MIGRATION), reconcile)
     assert output.count("Migrating db.internal") == 2
 
 
 def test_readme_deploys_a_first_project(tmp_path: Path) -> None:
-    *first_project, _, _ = steps("README.md")
+    *first_project, _declare, _reconcile, _install_hook, _push = steps("README.md")
     assert follow(tmp_path, *first_project).endswith("Hello, world!\n")
+
+
+def test_readme_quotes_the_tested_example_of_the_hook() -> None:
+    *_, install, push = steps("README.md")
+    assert {install, push} <= set(steps("docs/integrations/git-hooks.md"))
 
 
 def test_quick_start_follows_the_installation(tmp_path: Path) -> None:
     pages = "docs/getting-started/installation.md", Step("cd .. && rm -rf shop"), "docs/getting-started/quick-start.md"
     output = follow(tmp_path, *pages, Step("git ls-remote --exit-code origin nyl/dev/observed"))
-    assert re.findall(r'\| {"text": "Hello, (\w+)!"}', output) == ["world", "moon"]
+    assert re.findall(r'\| {"text": "Hello, (\w+)!"}', output) == ["world", "moon", "moon"]
 
 
 def test_service_is_built_once_tested_and_rolled_back(tmp_path: Path) -> None:

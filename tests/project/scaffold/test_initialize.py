@@ -23,6 +23,7 @@ def test_an_empty_directory_becomes_a_project_in_a_new_repository(tmp_path: Path
         ".gitignore",
         "environments/dev.yaml",
         "nyl.toml",
+        "units/announcement.txt",
         "units/announcement.yaml",
         "units/greeting.yaml",
     }

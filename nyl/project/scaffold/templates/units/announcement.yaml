@@ -8,5 +8,7 @@ spec:
   values:
     text: {fromUnit: {unit: greeting, output: text}}
   # $NYL_INPUTS is the path to a JSON file with the resolved values.
-  command: [sh, -c, 'cat "$NYL_INPUTS"']
+  command: [sh, -c, 'cat units/announcement.txt "$NYL_INPUTS"']
+  # List every file that the command reads. Editing a listed file runs the unit again.
+  files: [units/announcement.txt]
   idempotent: true
