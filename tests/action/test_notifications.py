@@ -30,14 +30,15 @@ def test_a_failed_run_sends_the_message_that_the_manual_shows(tmp_path: Path, we
     assert webhook.messages == [{"text": code_block(PAGE, "nyl reconcile in").strip(), "mrkdwn": False}]
 
 
-def test_a_successful_run_sends_no_message(tmp_path: Path, webhook: Webhook) -> None:
-    notify(tmp_path, completed_run("success", "Raise the cache size"), webhook.url)
+def test_an_expired_review_sends_no_message(tmp_path: Path, webhook: Webhook) -> None:
+    notify(tmp_path, completed_run("failure", "Raise the cache size", days=30), webhook.url)
     assert webhook.messages == []
 
 
 @pytest.mark.parametrize(
     ("trigger", "conclusion", "is_sent"),
     [
+        ("push", "success", False),
         ("push", "cancelled", True),
         ("push", "timed_out", True),
         ("push", "startup_failure", True),

@@ -10,7 +10,7 @@ from tests.support.worlds.world import World
 
 def test_documented_step_writes_the_page_while_work_remains(world: World, runner: Runners) -> None:
     steps = yaml.safe_load(code_block("docs/operations/drift.md", "name: nyl status"))["jobs"]["status"]["steps"]
-    (inputs,) = (step["with"] for step in steps if step.get("uses") == "./.github/actions/nyl")
+    (inputs,) = (step["with"] for step in steps if step.get("uses") == "OWNER/nyl@COMMIT")
     sha = world.pair().initialise().git("rev-parse", "HEAD")
     (world.root / "site").mkdir()
     run = runner(schedule(sha)).run_action(**inputs)

@@ -3,7 +3,6 @@
 import json
 from pathlib import Path
 
-from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from tests.support.actions.events import push
 from tests.support.actions.runner import ACTION
 from tests.support.manual import code_block, follow
@@ -30,7 +29,7 @@ def test_custom_workflow_deploys_a_push(tmp_path: Path) -> None:
     world = World(tmp_path).environment().unit("app")
     world.initialise()
     with serve_git_host(world) as host:
-        runner = host.runner(push(world.git("rev-parse", "HEAD")), actions={LOCAL_ACTION: ACTION}, is_forked=True)
+        runner = host.runner(push(world.git("rev-parse", "HEAD")), actions={"OWNER/nyl": ACTION}, is_forked=True)
         run = runner.run_job(workflow, "deploy", token=TOKEN)
     assert not run.failed, run.text
     assert [run.step(name).outputs["result"] for name in ("plan", "reconcile")] == ["changes", "clean"]

@@ -1,5 +1,6 @@
 """Run the manual's notification workflow under act."""
 
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from tests.support.actions.act import run_act
@@ -16,12 +17,15 @@ def recipe() -> str:
     return code_block(PAGE, f"# {WORKFLOW}\n")
 
 
-def completed_run(conclusion: str, message: str, *, name: str = "nyl reconcile", trigger: str = "push") -> Event:
-    """Return the event that follows a run. `message` is the commit's, and `trigger` started the run."""
+def completed_run(
+    conclusion: str, message: str, *, name: str = "nyl reconcile", trigger: str = "push", days: int = 0
+) -> Event:
+    """Return the event that follows a run. `message` is the commit's, and `trigger` started the run `days` ago."""
     run = {
         "name": name,
         "event": trigger,
         "conclusion": conclusion,
+        "run_started_at": f"{datetime.now(UTC) - timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}",
         "head_commit": {"message": message},
         "html_url": f"https://github.com/{REPOSITORY}/actions/runs/4711",
         "repository": {"full_name": REPOSITORY},
