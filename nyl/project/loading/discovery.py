@@ -19,7 +19,7 @@ from nyl.project.loading.environments import (
     build_repositories,
     build_templates,
 )
-from nyl.project.loading.resource_files import ResourceFiles
+from nyl.project.loading.resource_files import ParsedFiles, ResourceFiles
 from nyl.project.parsing.values import static_kinds, unknown_kind
 from nyl.project.resources import (
     Environment,
@@ -277,10 +277,11 @@ class Discovery:
         self._kinds = kinds
         self._cache = cache
         self._known: list[tuple[ResourceFiles, Project]] = []
+        self._parsed_files: ParsedFiles = {}
 
     def project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
         """Return a tree's project. Raises the same errors as `discover`."""
-        files = ResourceFiles(tree, config, self._cache)
+        files = self._files(tree, config)
         for other, cached in self._known:
             if (other.identities, other.links, cached.config) == (files.identities, files.links, config):
                 return cached
@@ -290,13 +291,16 @@ class Discovery:
 
     def partial_project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
         """Return a tree's project without its invalid resources. Raises NYL-FILE-INACCESSIBLE."""
-        return _build_project(ResourceFiles(tree, config, self._cache), config, self._kinds, Problems())
+        return _build_project(self._files(tree, config), config, self._kinds, Problems())
 
     def environments(self, tree: ProjectTree, config: ProjectConfig) -> tuple[Environment, ...]:
         """Return a tree's valid Environments, ignoring invalid resources. Raises NYL-FILE-INACCESSIBLE."""
         ignored = Problems()
-        resources = _Resources(ResourceFiles(tree, config, self._cache).records(self._kinds, ignored))
+        resources = _Resources(self._files(tree, config).records(self._kinds, ignored))
         return tuple(_build_resources(resources, ignored)[0].values())
+
+    def _files(self, tree: ProjectTree, config: ProjectConfig) -> ResourceFiles:
+        return ResourceFiles(tree, config, self._cache, self._parsed_files)
 
 
 def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> Project:

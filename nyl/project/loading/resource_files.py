@@ -1,7 +1,7 @@
 """Read, parse and cache the files that may declare resources."""
 
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from nyl import __version__
@@ -20,16 +20,21 @@ if TYPE_CHECKING:
 
 SUFFIXES = (".yaml", ".yml", ".json")
 
+ParsedFiles = dict[tuple[str, str, frozenset[str]], "ParsedFile"]
+"""Parsed files by path, content identity and API groups."""
+
 
 class ResourceFiles:
-    """A tree's YAML and JSON files."""
+    """A tree's YAML and JSON files. Trees that share `parsed_files` read and parse an unchanged file once."""
 
-    def __init__(self, tree: ProjectTree, config: ProjectConfig, cache: Cache) -> None:
+    def __init__(
+        self, tree: ProjectTree, config: ProjectConfig, cache: Cache, parsed_files: ParsedFiles | None = None
+    ) -> None:
         self.cache = cache
         self.folder = tree.project_folder
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
-        self._specs: dict[tuple[str, int], str] = {}
+        self._parsed_files = {} if parsed_files is None else parsed_files
         self._groups = BUILT_IN_GROUPS
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
@@ -79,14 +84,8 @@ class ResourceFiles:
 
     def spec_texts(self, documents: Sequence[UnitDocument]) -> list[str]:
         """Return each document's spec text, in order."""
-        missing = {
-            document.location.file
-            for document in documents
-            if (document.location.file, document.index) not in self._specs
-        }
-        for path, data in self._tree.read_many(missing).items() if missing else ():
-            self._parse(path, data)
-        return [self._specs[document.location.file, document.index] for document in documents]
+        parsed = self._parse({document.location.file for document in documents})
+        return [parsed[document.location.file].specs[document.index] for document in documents]
 
     def resource_line(self, location: Location, pointer: str) -> int:
         """Return the line of a JSON pointer into the resource at `location`."""
@@ -130,8 +129,7 @@ class ResourceFiles:
         records = {path: cached[identity] for path, identity in identities.items() if identity in cached}
         missing = [path for path in identities if path not in records]
         fresh: dict[str, FileRecord] = {}
-        for path, data in self._tree.read_many(missing).items() if missing else ():
-            parsed = self._parse(path, data)
+        for path, parsed in self._parse(missing).items():
             records[path] = parsed.record
             for problem in parsed.problems:
                 problems.add(problem)
@@ -142,12 +140,14 @@ class ResourceFiles:
         table.put_many(fresh)
         return records
 
-    def _parse(self, path: str, data: bytes) -> "ParsedFile":
-        from nyl.project.parsing.documents import parse_file
+    def _parse(self, paths: Iterable[str]) -> dict[str, "ParsedFile"]:
+        keys = {path: (path, self.identities[path], self._groups) for path in paths}
+        if missing := [path for path, key in keys.items() if key not in self._parsed_files]:
+            from nyl.project.parsing.documents import parse_file
 
-        parsed = parse_file(data, path, self._groups)
-        self._specs.update({(path, index): text for index, text in parsed.specs.items()})
-        return parsed
+            for path, data in self._tree.read_many(missing).items():
+                self._parsed_files[keys[path]] = parse_file(data, path, self._groups)
+        return {path: self._parsed_files[key] for path, key in keys.items()}
 
 
 def _digest(groups: frozenset[str]) -> str:

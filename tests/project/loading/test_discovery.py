@@ -1,7 +1,9 @@
 """Discovering resources, ignoring unrelated documents, and reporting invalid ones."""
 
+from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from msgspec import msgpack
@@ -10,6 +12,7 @@ from nyl.core.cache import Cache
 from nyl.core.codes import Code
 from nyl.project.config import ProjectConfig
 from nyl.project.loading.discovery import Discovery
+from nyl.project.parsing import documents
 from tests.project.builders import ENVIRONMENT, OTHER, UNIT, Kinds, problems_of, project_of, the_problem, tree_of
 
 
@@ -257,6 +260,17 @@ def test_trees_with_the_same_files_share_a_project(tmp_path: Path) -> None:
     assert first is second
     assert third.environments != first.environments
     assert finder.project(trees[0], ProjectConfig(cache_dir="other")) is not first
+
+
+def test_a_file_that_several_commits_share_is_parsed_once(tmp_path, monkeypatch):
+    parse = Mock(wraps=documents.parse_file)
+    monkeypatch.setattr(documents, "parse_file", parse)
+    finder = Discovery(Kinds(), Cache(None))
+    for tag in "abc":
+        files = {"changed.yaml": f"{UNIT.replace('web', 'api')}  tag: {tag}\n", "same.yaml": UNIT}
+        project = finder.partial_project(tree_of(tmp_path / tag, files), ProjectConfig())
+        assert [unit.name for unit in project.units if f"tag: {tag}" in project.spec_text(unit)] == ["api"]
+    assert Counter(call.args[1] for call in parse.call_args_list) == {"changed.yaml": 3, "same.yaml": 1}
 
 
 @pytest.mark.parametrize("damage", [b"", b"1,2", *map(msgpack.encode, [1, [1, 2, 3], [[], [[1]], []]])])
