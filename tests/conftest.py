@@ -19,6 +19,7 @@ from tests.support.servers.kube_api import KubeApi, kube_api_server
 from tests.support.suites import SUITES, suite_of, suites_in
 
 os.environ["PATH"] = QUICK_PATH or os.pathsep.join([str(TOOLS / "bin"), os.environ["PATH"]])
+os.environ.pop("RUNNER_DEBUG", None)  # a job with debug logging would make nyl verbose
 
 # Collection creates a million objects that live until exit. By default, Python scans them for cycles again and again.
 gc.set_threshold(50_000)

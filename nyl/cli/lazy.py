@@ -1,5 +1,6 @@
 """Command groups that import a command's module on first use, and the options common to all commands."""
 
+import os
 from collections.abc import Collection, Mapping
 from importlib import import_module
 from itertools import groupby
@@ -10,8 +11,6 @@ from msgspec import Struct
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
-
-_VERBOSE = "nyl.verbose"
 
 
 class Entry(Struct, frozen=True):
@@ -39,20 +38,28 @@ def examples(*commands: str) -> str:
 
 
 def is_verbose() -> bool:
-    """Return whether the current command was given --verbose."""
-    ctx = click.get_current_context(silent=True)
-    return ctx is not None and _VERBOSE in ctx.meta
+    """Return whether the current command was given --verbose, or runs in a job with debug logging."""
+    from nyl.core.tracing import is_tracing
+
+    return is_tracing()
 
 
 def _enable_trace(ctx: click.Context, _option: click.Parameter, verbose: bool) -> None:
-    if verbose and not ctx.resilient_parsing:
-        from nyl.cli.streams import write_err
-        from nyl.core.process.cancellation import disable_trace, enable_trace
-        from nyl.report.terminal import one_line
+    environ = os.environ  # noqa: TID251 -- importing `surroundings` would slow down help and completion
+    # GitHub sets this variable in a job with debug logging.
+    is_requested = verbose or environ.get("RUNNER_DEBUG") == "1"
+    if not is_requested or ctx.resilient_parsing:
+        return
+    from nyl.cli.streams import write_err
+    from nyl.core.tracing import disable_trace, enable_trace, hide_credentials
+    from nyl.report.terminal import one_line
 
-        ctx.meta[_VERBOSE] = True
-        enable_trace(lambda line: write_err(f"+ {one_line(line)}\n"))
-        ctx.call_on_close(disable_trace)
+    # A step of the Action runs nested commands, and its trace continues after them.
+    if is_verbose():
+        return
+    enable_trace(lambda line: write_err(f"+ {one_line(line)}\n"))
+    hide_credentials(environ)
+    ctx.call_on_close(disable_trace)
 
 
 _VERBOSE_OPTION = click.Option(
@@ -60,7 +67,7 @@ _VERBOSE_OPTION = click.Option(
     is_flag=True,
     expose_value=False,
     callback=_enable_trace,
-    help="Print Git and tool calls to stderr.",
+    help="Print Git and tool calls and handled errors.",
 )
 
 

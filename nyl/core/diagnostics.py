@@ -8,6 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.exits import Exit, worst
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.core.tracing import TracedError, untraced_errors
 
 _MAX_SUBJECTS = 5
 
@@ -78,7 +79,7 @@ def merged(group: Sequence[Diagnostic]) -> Diagnostic:
     return replace(first, environment=None, unit=enumerated(subjects, _MAX_SUBJECTS))
 
 
-class NylError(Exception):
+class NylError(TracedError):
     """An error that the user can fix."""
 
     def __init__(
@@ -91,7 +92,7 @@ class NylError(Exception):
         unit: str | None = None,
         location: Location | None = None,
     ) -> None:
-        super().__init__(f"{code.value}: {message}")
+        super().__init__(message, code.value)
         self.diagnostic = Diagnostic(code, message, fix, Severity.ERROR, environment, unit, location)
 
     @property
@@ -125,7 +126,8 @@ class NylErrors(NylError):
     def __init__(self, problems: Iterable[NylError]) -> None:
         self._problems = tuple(problems)
         first = self._problems[0].diagnostic
-        super().__init__(first.code, first.message, first.fix)
+        with untraced_errors():  # each problem is already in the trace
+            super().__init__(first.code, first.message, first.fix)
         self.diagnostic = first
 
     @property

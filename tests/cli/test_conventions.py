@@ -134,6 +134,12 @@ def test_verbose_prints_git_calls_to_stderr(known: World, line: str) -> None:
     assert "+ git " not in quiet.stderr
 
 
+@pytest.mark.parametrize(("value", "is_traced"), [("1", True), ("", False)])
+def test_a_job_with_debug_logging_traces_errors(known, value, is_traced):
+    ended = known.nyl("plan", "-e", "unknown", environ={"RUNNER_DEBUG": value}, exits=1)
+    assert ("\n+ error NYL-" in ended.stderr) is is_traced
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["plan", "reconcile", "history", "get output database/host"])
 def test_single_environment_is_the_default(known: World, line: str) -> None:

@@ -28,6 +28,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
+from nyl.core.tracing import hide_values
 from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Facts, Report, ReportKind
@@ -132,7 +133,7 @@ def run_operation(
                 cancellation=cancellation,
             )
             workspace.spool = Spool()
-            workspace.secret_values()  # loads the variables here, where an error is reported
+            hide_values(workspace.secret_values())  # also loads the variables here, where an error is reported
             secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
             if view.is_interactive or report.activity is not None:

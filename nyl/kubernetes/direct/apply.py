@@ -17,6 +17,7 @@ from msgspec import Struct
 from nyl.core.clock import Backoff, attempts
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
+from nyl.core.tracing import TracedError
 from nyl.kubernetes.direct.kubectl import (
     Kubectl,
     KubectlResult,
@@ -45,7 +46,7 @@ _IMMUTABLE = ("field is immutable", "pod updates may not change")
 _OUTDATED_DEFINITION = ("no matches for kind", "failed to create typed patch object", "is invalid")
 
 
-class ClusterError(Exception):
+class ClusterError(TracedError):
     """A cluster operation failed. Earlier operations are not undone."""
 
 

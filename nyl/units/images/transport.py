@@ -23,6 +23,7 @@ from urllib3.util.retry import Retry
 
 from nyl.core.clock import NO_JITTER, Backoff, attempts
 from nyl.core.http import why_unanswered
+from nyl.core.tracing import TracedError
 from nyl.units.driver import ExecutionContext
 from nyl.units.images.credentials import Credentials
 from nyl.units.images.spec import BUILDAH, ImageRepository, is_loopback
@@ -60,7 +61,7 @@ class ConnectionOptions(Struct, frozen=True):
     stop: StopRequest | None = None
 
 
-class RegistryError(Exception):
+class RegistryError(TracedError):
     """A registry request failed. The message is a clause for use inside another message."""
 
 

@@ -13,6 +13,7 @@ import msgspec
 
 from nyl.core.clock import parse_duration
 from nyl.core.tool_result import ToolResult
+from nyl.core.tracing import TracedError
 from nyl.kubernetes.declared.declarations import declared_target
 from nyl.kubernetes.declared.targets import effective_target
 from nyl.units.context import show_progress
@@ -32,7 +33,7 @@ _PAUSE_FACTOR = 1.3
 _ACCESS = "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
 
 
-class QueryFailed(Exception):
+class QueryFailed(TracedError):
     """kubectl did not return the Applications. The message is a clause."""
 
     def __init__(self, problem: str, fix: str = _ACCESS) -> None:

@@ -29,6 +29,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.tool_result import NOT_ON_PATH
+from nyl.core.tracing import TracedError
 from nyl.project.files.version_files import (
     VersionFile,
     list_files,
@@ -99,7 +100,7 @@ _ANY_VERSION = "[0-9]*.[0-9]*.[0-9]*"
 _MAX_LISTED = 8
 
 
-class TerraformError(Exception):
+class TerraformError(TracedError):
     """Aborts an operation. `interrupted` means that the tool did not finish, so its effects are unknown."""
 
     def __init__(

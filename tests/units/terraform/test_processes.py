@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from nyl.core.process import cancellation
+from nyl.core import tracing
 from nyl.units.terraform.binary import Binary, query_version
 from tests.units.terraform.modules import Module
 
 
 def commands(operation: Callable[[], object]) -> list[str]:
     lines: list[str] = []
-    cancellation.enable_trace(lines.append)
+    tracing.enable_trace(lines.append)
     try:
         operation()
     finally:
-        cancellation.disable_trace()
+        tracing.disable_trace()
     return [shlex.split(line)[1] for line in lines]
 
 

@@ -1,0 +1,124 @@
+"""The trace of `nyl --verbose`: Git and tool command lines, and errors, including those that nyl handles.
+
+It never contains environment variables or stdin. Every command imports this module, so masking is imported on demand.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from nyl.core.masking import Masker
+
+_SENSITIVE = (
+    r"(?:passw(?:or)?d|passphrase|secret|token|creds|credentials?|authorization|extraheader"
+    r"|(?:api|access|private)[-_]?key)"
+)
+_ASSIGNMENT = rf"""{_SENSITIVE}[\w-]*["']?\s*[=:]"""
+_OPTION = rf"-[\w-]*{_SENSITIVE}"
+_VALUE = r"""(?:authorization: *)?(?:(?:basic|bearer|token) +)?(?:"(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
+
+_write: Callable[[str], None] | None = None
+_secrets: set[str] = set()
+_traces_errors = ContextVar("traces_errors", default=True)
+
+
+class TracedError(Exception):
+    """An error that is traced when it is created, so that no handler can hide it. `label` precedes the message."""
+
+    def __init__(self, message: str = "", label: str = "") -> None:
+        super().__init__(f"{label}: {message}" if label else message)
+        trace_error(message, label)
+
+
+def enable_trace(write: Callable[[str], None]) -> None:
+    """Pass each entry to `write`, without a final newline. It may be called from any thread."""
+    global _write
+    _write = write
+
+
+def disable_trace() -> None:
+    """Stop tracing."""
+    global _write
+    _write = None
+    _secrets.clear()
+
+
+def is_tracing() -> bool:
+    """Return whether the trace is enabled."""
+    return _write is not None
+
+
+def hide_values(values: Iterable[str]) -> None:
+    """Mask these secrets in the rest of the trace."""
+    if is_tracing():
+        from nyl.core.masking import secret_texts
+
+        _secrets.update(secret_texts(values))
+
+
+def hide_credentials(variables: Mapping[str, str]) -> None:
+    """Mask the values of the variables with credential-like names in the rest of the trace."""
+    _secrets.update([value for name, value in variables.items() if re.search(f"(?i){_SENSITIVE}$", name)])
+
+
+@contextmanager
+def untraced_errors() -> Iterator[None]:
+    """Omit this thread's errors from the trace within the block."""
+    token = _traces_errors.set(False)
+    try:
+        yield
+    finally:
+        _traces_errors.reset(token)
+
+
+def trace_command(argv: Sequence[str], variables: Mapping[str, str]) -> None:
+    """Trace a command, masking known secrets, URL credentials and values with credential-like names."""
+    write = _write
+    if write is None:
+        return
+    import shlex
+
+    from nyl.core.masking import MASK
+
+    # The command's error may quote them too.
+    hide_credentials(variables)
+    masker = _masker()
+    words = []
+    # Mask before quoting, which would change how a secret is spelt.
+    for previous, argument in zip(("", *argv), map(str, argv), strict=False):
+        word = MASK if re.fullmatch(f"(?i){_OPTION}", str(previous)) else _masked(argument, masker)
+        word = re.sub(f"(?is)({_ASSIGNMENT}).+", rf"\1{MASK}", word)
+        words.append(shlex.quote(word) if word.isprintable() else repr(word))
+    write(" ".join(words))
+
+
+def trace_error(message: str, label: str = "") -> None:
+    """Trace an error, masking its message like a command."""
+    write = _write
+    if write is None or not _traces_errors.get():
+        return
+    from nyl.core.masking import MASK
+
+    text = _masked(message, _masker())
+    # Unlike an argument, a message continues after the value.
+    text = re.sub(rf"(?i)({_ASSIGNMENT} *|(?<![\w-]){_OPTION} +){_VALUE}", rf"\1{MASK}", text)
+    write(f"error {label}: {text}" if label else f"error: {text}")
+
+
+def _masker() -> "Masker":
+    from nyl.core.masking import combined_masker
+
+    masker = combined_masker()
+    masker.add(*_secrets)
+    return masker
+
+
+def _masked(text: str, masker: "Masker") -> str:
+    """Mask the known secrets, and each URL's user and query."""
+    from nyl.core.masking import MASK
+
+    text = re.sub(r"(?<=://)[^/\s]+@", f"{MASK}@", masker.mask(text))
+    return re.sub(r"(://[^\s?]+\?)\S+", rf"\1{MASK}", text)
