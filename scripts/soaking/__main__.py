@@ -4,7 +4,6 @@ import argparse
 import math
 import os
 import sys
-import tempfile
 import time
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from scripts.soaking.against import default_histories, report
 from scripts.soaking.findings import Findings
 from scripts.soaking.forms import FORMS, Cases, Soak
 from scripts.soaking.histories import matching, run_on_both, sample
+from scripts.soaking.options import positive, scratch_directory
 from tests.scenarios.faults.crash_matrix import STORIES
 from tests.scenarios.histories.enumeration import History
 from tests.support.process.forks import Forks
@@ -38,7 +38,7 @@ def main() -> int:
         parser.error(f"--against: {error}")
     print(f"comparing {len(histories)} histories with {options.against}", flush=True)
     workers = options.workers or os.cpu_count() or 1
-    with _folder(options) as folder:
+    with scratch_directory(options.keep) as folder:
         return report(run_on_both(Path(folder), release, histories, workers), trace=options.trace)
 
 
@@ -61,7 +61,7 @@ def _soak(options: argparse.Namespace, histories: list[History]) -> int:
     count = f"{len(histories)} histories" if enumerated else f"{options.sequences} sequences"
     limit = count if minutes == math.inf else f"{minutes:g} minutes"
     print(f"soaking {', '.join(forms)} with seed {options.seed} for {limit}", flush=True)
-    with _folder(options) as folder:
+    with scratch_directory(options.keep) as folder:
         forks = Forks(Path(folder) / "calls")
         soak = Soak(
             options.seed,
@@ -96,21 +96,10 @@ def _take_turns(forms: list[Cases], findings: Findings) -> None:
                 findings.add(*case)
 
 
-def _folder(options: argparse.Namespace) -> "tempfile.TemporaryDirectory[str]":
-    memory = "/dev/shm" if Path("/dev/shm").is_dir() else None
-    return tempfile.TemporaryDirectory(prefix="nyl-soak-", dir=options.keep or memory)
-
-
 def _form(name: str) -> str:
     if name not in FORMS:
         raise argparse.ArgumentTypeError(f"{name} is none of {', '.join(FORMS)}")
     return name
-
-
-def _positive(text: str) -> int:
-    if not text.isdecimal() or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text} is not a positive number")
-    return int(text)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -122,12 +111,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--minutes", type=float, help="when to stop (default: 10, or after --sequences or all histories)")
     add("--story", action="append", choices=list(STORIES), help="only these stories of the crash matrix")
     add("--processes", type=int, choices=range(2, 9), metavar="N", help="how many race (default: 2 to 8)")
-    add("--sequences", type=_positive, metavar="N", help="sequences of converge or policies (default: no limit)")
+    add("--sequences", type=positive, metavar="N", help="sequences of converge or policies (default: no limit)")
     add("--only", action="append", metavar="PATTERN", help="only the histories that match, such as 'tofu/*/revert'")
-    add("--sample", type=_positive, metavar="N", help="only N of the histories, chosen by the seed")
+    add("--sample", type=positive, metavar="N", help="only N of the histories, chosen by the seed")
     add("--against", metavar="VERSION", help="compare the histories without faults with this release or commit")
     add("--trace", action="store_true", help="print the commits and commands of each history")
-    add("--workers", type=_positive, metavar="N", help="parallel jobs (default: 1, or one per core with --against)")
+    add("--workers", type=positive, metavar="N", help="parallel jobs (default: 1, or one per core with --against)")
     add("--keep", metavar="DIR", help="where the worlds are built; default: in memory where possible")
     return parser
 

@@ -25,7 +25,7 @@ from tests.support.actions.forked import finish_step, install_stub
 from tests.support.actions.masks import job_secrets, unmasked
 from tests.support.actions.steps import STAND_INS, Inputs, StandIn, StepRun, StepsRun
 from tests.support.environment import nyl_executable
-from tests.support.process.warm import run_warm
+from tests.support.process.warm import release_forks, warm_forks
 
 SECONDS = 120.0
 ACTION = Path(__file__).parents[3]
@@ -70,7 +70,7 @@ class ActionsRunner:
 
     If `is_warm`, the Action forks the warm nyl process, and steps that only wait or show the status are skipped. That
     is several times faster. Scripts then need `nyl` on the machine's PATH. If `is_forked`, every step and script
-    runs, and only `nyl action run` is a fork.
+    runs, and only `nyl action run` is a fork. A warm runner can use an installed `release` of nyl instead of this one.
     """
 
     def __init__(
@@ -86,6 +86,7 @@ class ActionsRunner:
         installs: bool = False,
         is_warm: bool = False,
         is_forked: bool = False,
+        release: Path | None = None,
     ) -> None:
         self.temp = tmp / "runner-temp"
         self.temp.mkdir(parents=True, exist_ok=True)
@@ -97,6 +98,7 @@ class ActionsRunner:
         self.installs = installs
         self.is_warm = is_warm
         self.is_forked = is_forked
+        self._release = release
         self._machine = dict(environ)
         self._job_variables = dict(variables or {})
         """What the job sets, such as GITHUB_API_URL for a server of the test."""
@@ -165,7 +167,7 @@ class ActionsRunner:
             {**values, "inputs": inputs, "github": {**values["github"], "action_path": str(folder)}}, {**env}
         )
         for step in document["runs"]["steps"]:
-            if not (self.is_warm and folder == ACTION) or step.get("run") == _ACTION_RUN:
+            if not (self.is_warm and folder in (ACTION, self._release)) or step.get("run") == _ACTION_RUN:
                 self._step(step, scope)
         outputs = {name: each["value"] for name, each in document.get("outputs", {}).items()}
         scope.run.outputs = _filled(outputs, scope.contexts())
@@ -224,7 +226,8 @@ class ActionsRunner:
             # The Action's launcher, which a warm run skips, unsets these.
             empty = {name for name in variables.get("NYL_ACTION_PASSED", "").split() if not variables.get(name)}
             variables = {name: value for name, value in variables.items() if name not in empty}
-            call = run_warm(["action", "run"], cwd=directory, environ=variables, exits=None, timeout=SECONDS)
+            forks = release_forks(self._release) if self._release else warm_forks()
+            call = forks.wait(forks.start(["action", "run"], cwd=directory, environ=variables), SECONDS)
             code, output = call.code, call.stdout + call.stderr
         else:
             code, output = self._shell(step, script, directory, variables)

@@ -23,7 +23,8 @@ class JobRunner(Protocol):
 class WorkflowRun:
     """One run of the workflows in `directory`. `runner` creates a runner for each job, and `contexts` are the run's.
 
-    `gate` receives the name of a job's GitHub environment before the job starts, and returns its secrets.
+    `gate` receives the name of a job's GitHub environment before the job starts, and returns its secrets. `start`
+    receives a job's title, its environment and a function that runs it, and may return an earlier result instead.
     """
 
     directory: Path
@@ -32,6 +33,7 @@ class WorkflowRun:
     token: str = ""
     secrets: Mapping[str, str] = field(default_factory=dict)
     gate: Callable[[str], Mapping[str, str]] = lambda environment: {}
+    start: Callable[[str, str, Callable[[], StepsRun]], StepsRun] = lambda title, environment, execute: execute()
 
     def trigger(self, name: str, event: str, branch: str) -> Iterator[StepsRun]:
         """Yield the jobs that a push to a branch or a pull request into it starts."""
@@ -70,11 +72,17 @@ class WorkflowRun:
 
     def _job(self, file: Path, name: str, contexts: Contexts) -> StepsRun:
         job, secrets = load(file)["jobs"][name], dict(self.secrets)
+        title = contexts.fill(job.get("name", name))
+        environment = contexts.fill(job.get("environment", ""))
         if "environment" in job:
-            secrets |= self.gate(contexts.fill(job["environment"]))
+            secrets |= self.gate(environment)
         given = {key: contexts.values[key] for key in ("inputs", "needs", "matrix")}
-        run = self.runner().run_job(file, name, token=self.token, secrets=secrets, **given)
-        run.name = contexts.fill(job.get("name", name))
+
+        def execute() -> StepsRun:
+            return self.runner().run_job(file, name, token=self.token, secrets=secrets, **given)
+
+        run = self.start(title, environment, execute)
+        run.name = title
         return run
 
     def _called(self, job: Mapping[str, Any], contexts: Contexts) -> Iterator[StepsRun]:

@@ -74,6 +74,8 @@ class GitHubServer:
     requests: list[str] = field(default_factory=list)
     bodies: list[str] = field(default_factory=list)
     versions: set[str | None] = field(default_factory=set)
+    validates: bool = True
+    """Whether the traffic is checked against GitHub's description."""
     violations: list[str] = field(default_factory=list)
     creators: threading.Barrier | None = None
     """Holds creates back until so many are under way."""
@@ -263,7 +265,7 @@ def _serve(state: GitHubServer, environ: dict[str, Any], start: Any) -> Any:
         environ["werkzeug.socket"].shutdown(2)
         raise ConnectionError("dropped, as ordered")
     response.headers.extend(_LIMITS)
-    if request.path != "/graphql":
+    if state.validates and request.path != "/graphql":
         _validate(state, request, response)
     return response(environ, start)
 

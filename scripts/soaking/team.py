@@ -1,0 +1,96 @@
+"""Play a team's histories through the generated workflows. See tests/scenarios/team/README.md."""
+
+import argparse
+import multiprocessing
+import os
+import re
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor, as_completed
+from pathlib import Path
+
+from scripts.soaking import releases
+from scripts.soaking.options import positive, scratch_directory
+from tests.scenarios.team.histories import LENGTH, NAMED, Result, parse, play
+from tests.scenarios.team.oracle import Check
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the command line, and return 1 if a history fails."""
+    parser = _parser()
+    options = parser.parse_intermixed_args(arguments)
+    try:
+        for history in options.histories:
+            parse(history)
+        release = releases.installed(options.release) if options.release else None
+    except (ValueError, releases.ReleaseError) as error:
+        parser.error(str(error))
+    histories = [*options.histories, *options.seeds] or list(NAMED)
+    results = []
+    for result in _play_all(histories, release, options.length, options.workers):
+        results.append(result)
+        print(result.describe(trace=options.trace), flush=True)
+        if options.texts:
+            options.texts.mkdir(parents=True, exist_ok=True)
+            name = re.sub(r"\W", "-", str(result.history))[:200]
+            (options.texts / f"{name}.md").write_text("\n".join(result.log.transcript))
+    _print_totals(results)
+    return 0 if all(result.holds for result in results) else 1
+
+
+def _play_all(histories: Sequence[str | int], release: Path | None, length: int, workers: int) -> Iterator[Result]:
+    with scratch_directory() as directory:
+        # No warm nyl has started yet, so each forked worker gets its own.
+        pool = ProcessPoolExecutor(workers, multiprocessing.get_context("fork"))
+        try:
+            futures = [pool.submit(_play, Path(directory), history, release, length) for history in histories]
+            for future in as_completed(futures):
+                yield future.result()
+        finally:
+            pool.shutdown(cancel_futures=True)
+
+
+def _play(directory: Path, history: str | int, release: Path | None, length: int) -> Result:
+    tempfile.tempdir = str(directory)
+    return play(directory / str(os.getpid()), history, release=release, length=length)
+
+
+def _print_totals(results: Sequence[Result]) -> None:
+    checked = sum((result.checked for result in results), Counter())
+    print(f"\n{'CHECK':<10} {'MADE':>6}  HISTORIES THAT VIOLATE IT")
+    for check in Check:
+        violating = sum(any(each.check is check for each in result.violations) for result in results)
+        print(f"{check:<10} {checked[check]:>6}  {violating}")
+    holding = sum(result.holds for result in results)
+    rollbacks = sum(result.rollbacks > 0 for result in results)
+    jobs = sum(result.jobs for result in results)
+    settling = sum(len(result.settling) for result in results)
+    print(f"\n{holding} of {len(results)} hold; {rollbacks} with a rollback; {jobs} jobs; {settling} settling steps")
+
+
+def _seeds(text: str) -> range:
+    first, _, last = text.partition(":")
+    seeds = range(positive(first), positive(last or first) + 1)
+    if not seeds:
+        raise argparse.ArgumentTypeError(f"{text} is empty; put the lower seed first")
+    return seeds
+
+
+def _parser() -> argparse.ArgumentParser:
+    epilog = f"The named histories are {', '.join(NAMED)}."
+    parser = argparse.ArgumentParser(prog="scripts/soak team", description=__doc__, epilog=epilog)
+    add = parser.add_argument
+    add("histories", nargs="*", metavar="HISTORY", help="a name, or steps in quotes (default: all named histories)")
+    add("--seeds", type=_seeds, default=(), metavar="FIRST[:LAST]", help="play random histories, such as 1:40")
+    add("--length", type=positive, default=LENGTH, metavar="N", help=f"steps in a random history (default: {LENGTH})")
+    add("--release", metavar="VERSION", help="test this release or commit instead of the working tree")
+    add("--workers", type=positive, default=1, metavar="N", help="histories to play in parallel (default: 1)")
+    add("--trace", action="store_true", help="print each run and its effects")
+    add("--texts", type=Path, metavar="DIR", help="write each history's logs, summaries and comments to this directory")
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

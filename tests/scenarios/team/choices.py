@@ -1,0 +1,66 @@
+"""Choose the team's next step: at random, or to get `main` deployed at the end of a history."""
+
+from random import Random
+
+from tests.scenarios.team.changes import WEIGHTS
+from tests.scenarios.team.records import ENVIRONMENTS
+from tests.scenarios.team.runs import State
+from tests.scenarios.team.team import Team
+
+_FIXES = {"app": "ship:release", "migration": "ship:migrate"}
+
+
+def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
+    """Return a step that is possible now."""
+    change = random.choices(list(WEIGHTS), list(WEIGHTS.values()))[0].__name__
+    waiting = team.runs.having(State.WAITING)
+    deployed = team.oracle.deployed
+    # An early rollback leaves more steps that could undo it.
+    urgency = 4 if wants_rollback and not team.oracle.rollbacks else 1
+    rollbacks = {"dev": 1.5 * urgency, "prod": 2 * urgency**2}
+    may_roll_back = wants_rollback and not any("revision" in run.form for run in waiting)
+    options = [
+        (True, {f"ship:{change}": 5, f"push:{change}": 3, f"bot:{change}": 1.5}),
+        (True, {f"open:{change}": 1, f"queue:{change}": 1}),
+        (team.open_pull(), {"merge": 3, f"update:{change}": 1}),
+        (team.runs.having(State.QUEUED), {"start": 3}),
+        (waiting, {"approve": 6 * urgency, "reject": 2}),
+        (len(waiting) > 1, {"approve:oldest": 3}),
+        (team.project.is_promoted, {"promote": 0.5}),
+        (team.project.is_promoted and deployed["dev"] != deployed["prod"], {"promote": 5 * urgency}),
+        (len(team.project.commits) > 1, {"ship:revert": 1.5, "drift": 0.3, "drift:dev": 0.5}),
+        (team.ended_merges(), {"rerun:oldest": 1, "rerun:newest": 0.5}),
+        (team.runs.having(State.FAILED, State.REJECTED), {"rerun:failed": 1.5}),
+        (team.advice(), {"follow": 5 * urgency}),
+    ]
+    for name in ENVIRONMENTS:
+        options.append((may_roll_back and team.rollback_target(name), {f"rollback:{name}": rollbacks[name]}))
+    weights = {step: weight for is_possible, steps in options if is_possible for step, weight in steps.items()}
+    return random.choices(list(weights), list(weights.values()))[0]
+
+
+def settling_step(team: Team) -> str | None:
+    """Return the next step towards a passing run of `main` in both environments, or None if that is reached."""
+    tip = team.project.tip
+    outdated = team.oracle.outdated(tip)
+    if tip.failing:
+        return _FIXES[tip.failing[0]]
+    if not outdated and not team.has_failure():
+        return None
+    if any(run.commit == tip for run in team.runs.having(State.QUEUED)):
+        return "start"
+    waiting = team.runs.having(State.WAITING)
+    if any(run.commit == tip for run in waiting):
+        return "approve" if waiting[-1].commit == tip else "reject"
+    if team.advice() and team.runs.last.commit.resources == tip.resources:
+        return "follow"
+    return _new_run(team, outdated)
+
+
+def _new_run(team: Team, outdated: list[str]) -> str:
+    has_drift = any(team.oracle.live[name].has_drift for name in outdated)
+    if has_drift and not (team.runs.last and team.runs.last.workflow == "nyl-verify"):
+        return "drift"
+    if team.project.is_promoted and outdated == ["prod"]:
+        return "promote"
+    return "reconcile"

@@ -1,0 +1,140 @@
+"""Play a history, which is a name, a seed or a list of steps."""
+
+import traceback
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+
+from tests.scenarios.team.choices import random_step, settling_step
+from tests.scenarios.team.oracle import Check, Violation
+from tests.scenarios.team.project import Project
+from tests.scenarios.team.runs import Log
+from tests.scenarios.team.team import STEPS, Team
+from tests.support.servers.github_server import serve_github
+
+PROMOTED = "promoted"
+"""As a history's first word, it selects the production that is promoted and has no reviewer."""
+LENGTH = 7
+_MAX_SETTLING_STEPS = 12
+
+NAMED = {
+    "ordinary": "ship:replace approve ship:release approve bot:docs drift",
+    "ordinary-promoted": "promoted ship:release promote ship:replace promote follow drift",
+    "unrelated-merge": "push:remove ship:docs",
+    "readme-in-module": "push:replace ship:readme",
+    "stale-then-label": "open:zone ship:add merge ship:label",
+    "quick-merges": "queue:remove ship:label",
+    "rejected": "ship:remove reject ship:release approve",
+    "gate-after-revert": "ship:remove push:revert approve",
+    "failed-apply": "push:broken follow ship:migrate",
+    "removed-unit": "ship:retire",
+    "replaced-database": "ship:rebuild",
+    "changed-output": "ship:port",
+    "restored-volume": "ship:remove rollback:dev ship:docs",
+    "merge-after-rollback": "ship:failing approve rollback:prod approve ship:docs approve",
+    "bot-after-rollback": "push:release rollback:dev bot:docs",
+    "fix-after-rollback": "push:release rollback:dev ship:release",
+    "revert-after-rollback": "push:release rollback:dev push:revert push:release",
+    "drift-after-rollback": "push:label rollback:dev drift:dev follow",
+    "old-gate-after-rollback": "push:release push:docs approve rollback:prod approve approve",
+    "gate-after-rollback-in-dev": "push:release rollback:dev approve",
+    "late-rollback": "push:release approve rollback:prod push:release approve approve",
+    "promotion-after-rollback": "promoted push:release promote rollback:prod promote",
+    "promotion-after-rollback-in-dev": "promoted push:release rollback:dev promote",
+}
+
+
+@dataclass
+class Result:
+    history: str | int
+    is_promoted: bool
+    steps: list[str] = field(default_factory=list)
+    settling: list[str] = field(default_factory=list)
+    violations: dict[Violation, int] = field(default_factory=dict)
+    """The number of the step at which each violation first occurred."""
+    error: str = ""
+    """The traceback, if nyl or the simulation crashed."""
+    jobs: int = 0
+    rollbacks: int = 0
+    checked: Counter[Check] = field(default_factory=Counter)
+    log: Log = field(default_factory=Log)
+
+    @property
+    def holds(self) -> bool:
+        return not self.error and all(violation.is_accepted for violation in self.violations)
+
+    def describe(self, *, trace: bool) -> str:
+        words = [PROMOTED, *self.steps] if self.is_promoted else self.steps
+        counts = f"jobs={self.jobs} rollbacks={self.rollbacks} settling={len(self.settling)}"
+        if self.settling:
+            counts += f" ({' '.join(self.settling)})"
+        lines = [f"{'holds' if self.holds else 'FAILS'} {self.history}: '{' '.join(words)}' {counts}"]
+        for violation, number in self.violations.items():
+            step = [*self.steps, *self.settling][number - 1]
+            note = " (accepted)" if violation.is_accepted else ""
+            lines.append(f"  {violation.check}{note} at step {number} ({step}): {violation.detail}")
+        if trace:
+            lines += self.log.trace
+        return "\n".join([*lines, *self.error.splitlines()])
+
+
+def parse(history: str) -> tuple[bool, list[str]]:
+    """Return whether production is promoted, and the steps. Raise ValueError for an unknown step."""
+    words = NAMED.get(history, history).split()
+    is_promoted = words[:1] == [PROMOTED]
+    steps = words[1:] if is_promoted else words
+    for step in steps:
+        if step not in STEPS:
+            raise ValueError(f"{step} is neither a history nor a step. See tests/scenarios/team/README.md.")
+    return is_promoted, steps
+
+
+def play(directory: Path, history: str | int, *, release: Path | None = None, length: int = LENGTH) -> Result:
+    """Play and settle a history. Calls with the same directory share the project's first deployment."""
+    is_promoted = history % 2 == 0 if isinstance(history, int) else parse(history)[0]
+    result = Result(history, is_promoted)
+    with serve_github() as api:
+        api.pulls.clear()
+        api.validates = False  # It is slow, and the Action's tests validate the same requests.
+        team = Team(Project(directory, is_promoted=is_promoted, release=release), api, result.log)
+        try:
+            for step in _steps(team, history, length):
+                result.steps.append(step)
+                _take(team, step, result)
+            _settle(team, result)
+        except Exception:
+            # A crash must not lose the steps that led to it, or end a long soak.
+            result.error = traceback.format_exc()
+    result.jobs = team.runs.job_count
+    result.rollbacks = team.oracle.rollbacks
+    result.checked = team.oracle.checked
+    return result
+
+
+def _steps(team: Team, history: str | int, length: int) -> Iterator[str]:
+    if isinstance(history, str):
+        return iter(parse(history)[1])
+    random = Random(history)
+    return (random_step(team, random, wants_rollback=history % 3 != 0) for _ in range(length))
+
+
+def _settle(team: Team, result: Result) -> None:
+    team.is_settling = True
+    while len(result.settling) < _MAX_SETTLING_STEPS and (step := settling_step(team)):
+        result.settling.append(step)
+        _take(team, step, result)
+    team.oracle.settled(team.project.tip, has_passed=not team.has_failure())
+    _collect_violations(team, result)
+
+
+def _take(team: Team, step: str, result: Result) -> None:
+    result.log.add(f"  {step} (settling)" if team.is_settling else f"  {step}")
+    team.take(step)
+    _collect_violations(team, result)
+
+
+def _collect_violations(team: Team, result: Result) -> None:
+    for violation in team.oracle.violations:
+        result.violations.setdefault(violation, len(result.steps) + len(result.settling))

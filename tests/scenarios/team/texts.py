@@ -1,0 +1,62 @@
+"""Read comments and job summaries as a person does."""
+
+import re
+from dataclasses import dataclass
+
+_ADVICE = re.compile(r"`(nyl-\w+)`(?:\]\(\S+\))? workflow(?: with ((?:(?:,| and)? ?`[\w-]+: [^`]+`)+))?")
+_DIGESTS = re.compile(r"`(nyl-\w+)`\S* for `(\w+)` and set `digests` to:\s+```\w*\n(.+)")
+
+
+@dataclass(frozen=True)
+class Advice:
+    """A workflow that a report says to run, with its inputs."""
+
+    workflow: str
+    form: dict[str, str]
+
+    @property
+    def has_digest(self) -> bool:
+        return any("sha256:" in value for value in self.form.values())
+
+
+def visible(markdown: str) -> str:
+    return re.sub(r"(?s)<!--.*?-->", "", markdown)
+
+
+def announced(text: str) -> set[str]:
+    """Return the resources that a plan says it destroys."""
+    return _destructions(text, "(?:will|must|would) be")
+
+
+def reported(text: str) -> set[str]:
+    """Return the resources that a deployment says it destroyed."""
+    return _destructions(text, "was")
+
+
+def mentions_rollback(text: str) -> bool:
+    return "rolled back" in text.lower() or "was a rollback" in text
+
+
+def advice_in(text: str) -> list[Advice]:
+    advice = []
+    for workflow, environment, digests in _DIGESTS.findall(text):
+        advice.append(Advice(workflow, {"environment": environment, "digests": digests}))
+    for workflow, inputs in _ADVICE.findall(text):
+        if "<digest>" not in inputs:
+            advice.append(Advice(workflow, dict(re.findall(r"`([\w-]+): ([^`]+)`", inputs))))
+    return advice
+
+
+def about_production(summary: str) -> str:
+    """Remove the sections about `dev`, which production's reviewer skips."""
+    sections = re.split(r"(?m)^(?=## )", summary)
+    return "".join(section for section in sections if "`dev`" not in section.partition("\n")[0])
+
+
+def source_commit(summary: str) -> str | None:
+    commits = re.findall(r"Source commit: `(\w+)`", summary)
+    return commits[-1] if commits else None
+
+
+def _destructions(text: str, verb: str) -> set[str]:
+    return set(re.findall(rf"\w\.(volume_\w+|migration)`? {verb} (?:replaced|destroyed|deleted)", text))
