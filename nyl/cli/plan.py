@@ -166,7 +166,10 @@ def _plan_reconcile(request: "PlanRequest", base: str | None, view: "View") -> "
     act = partial(_report, request, base, view.targets)
     if source.override is not None:
         return _run(act, view)
-    return _run(against_current_base(act, may_merge=not source.worktree, explain=_explain_missing_states), view)
+    compared = against_current_base(
+        act, may_merge=not source.worktree, explain=_explain_missing_states, concurrency=request.concurrency
+    )
+    return _run(compared, view)
 
 
 def _explain_missing_states(workspace: "Workspace", report: "Report", base: str) -> "Report":

@@ -107,6 +107,8 @@ class ResourceChange:
     action: ResourceAction
     routine: bool = field(default=False, compare=False)
     """Whether this is a replacement that counts as an update, because of the unit's `routineReplacements`."""
+    leftover: bool = field(default=False, compare=False)
+    """Whether this removes an object that a failed execution left behind. Terraform calls it tainted or deposed."""
 
     @property
     def is_destructive(self) -> bool:

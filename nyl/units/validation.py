@@ -206,7 +206,9 @@ def public_plan(
     plan = replace(plan, sections=tuple(sections))
     if plan.resources is not None:
         resources = (
-            ResourceChange(public_address(each.address), ResourceAction(each.action), bool(each.routine))
+            ResourceChange(
+                public_address(each.address), ResourceAction(each.action), bool(each.routine), bool(each.leftover)
+            )
             for each in plan.resources
         )
         plan = replace(plan, resources=tuple(resources))

@@ -51,12 +51,13 @@ def test_a_waiting_replacement_outlasts_other_merges_until_its_digest_is_approve
     assert not merge_as(github, BOT)
     assert "#1 does not count for disk: a bot opened and merged" in github.log
 
-    world.write("README.md", "Fixed\n")
+    world.write("disk/README.md", "Fixed\n")
     assert not merge_as(github, "mona")
-    assert "#2 does not count for disk: its changes were already pending" in github.log
+    assert "#2 does not count for disk: some of its destructions were already pending" in github.log
 
     world.write("task/main.tf", TASK % 2)
     assert not merge_as(github, BOT)
+    assert "#3 does not count for disk: its changes were already pending" in github.log
     assert (resource_id(world, "disk") == disk, resource_id(world, "task") == task) == (True, False), github.log
 
     [digest] = set(re.findall(r"disk=sha256:\w+", github.api.comments[-1].body))

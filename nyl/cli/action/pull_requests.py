@@ -30,7 +30,7 @@ def _last_merged(github: GitHub, context: ActionsContext, process: Surroundings)
     own = comment_target(replace(context, event=PUSH), partial(commit_pull_requests, github))
     if isinstance(own, CommentTarget):
         return [own]
-    from nyl.cli.action.review import merged_requests
+    from nyl.cli.action.merged_comments import merged_requests
 
     request = next(merged_requests(open_workspace(process), github, context.repository), None)
     return own if request is None else [CommentTarget(request.repository, request.number)]
@@ -41,7 +41,7 @@ def _merged_earlier(github: GitHub, context: ActionsContext, process: Surroundin
     commits = context.pushed_commits - {context.sha}
     if not commits:
         return []
-    from nyl.cli.action.review import merged_requests
+    from nyl.cli.action.merged_comments import merged_requests
 
     try:
         requests = list(merged_requests(open_workspace(process), github, context.repository, among=commits))

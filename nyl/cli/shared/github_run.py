@@ -48,11 +48,13 @@ def against_current_base(
     act: "Callable[[Workspace, str | None], Report]",
     may_merge: bool = True,
     explain: "Callable[[Workspace, Report, str], Report] | None" = None,
+    concurrency: int | None = None,
 ) -> "Act":
     """Wrap a plan to merge the pull request's current base, or else raise NYL-CHECKOUT-BEHIND.
 
     `act` receives the base's commit, or None if the plan is not compared with one. The report marks the work that is
     already pending there. `may_merge` is false for a plan of the working tree. `explain` may add to the report.
+    `concurrency` limits the plans at the base.
     """
 
     def checked(workspace: "Workspace") -> "Report":
@@ -69,7 +71,7 @@ def against_current_base(
         base = check_base(workspace, checkout.request, checkout.head, may_merge)
         report = act(workspace, base if may_merge else None)
         if base and may_merge:
-            report = compare_with_base(workspace, report, base)
+            report = compare_with_base(workspace, report, base, concurrency)
         if base and explain:
             report = explain(workspace, report, base)
         return report

@@ -214,7 +214,12 @@ class _Comparison:
         self._rotated = cache(self._find_rotated)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
-        """Set `on_base` and `is_uncompared` for an environment's units."""
+        """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
+        if not any(map(_has_work, section.units)):
+            return section
+        versions = self._versions(section.environment)
+        if not isinstance(versions, _Origin):
+            section = replace(section, base_source=versions[0].source.commit)
         units = []
         for row in section.units:
             if _has_work(row):

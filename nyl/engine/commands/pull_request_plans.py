@@ -10,6 +10,7 @@ from functools import cache, partial
 from nyl.core.structs import replace
 from nyl.engine.commands.affected_units import unaffected_units, without_units
 from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
+from nyl.engine.commands.pending_destructions import with_pending_destructions
 from nyl.engine.commands.plan import Planner
 from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.model.requests import PlanRequest
@@ -46,9 +47,10 @@ def plan_pull_request(workspace: Workspace, request: PlanRequest, base_branch: s
     return report
 
 
-def compare_with_base(workspace: Workspace, report: Report, base: str) -> Report:
+def compare_with_base(workspace: Workspace, report: Report, base: str, concurrency: int | None = None) -> Report:
     """Mark the parts of a plan that commit `base` already has, and warn about changes that have no plan."""
     compared = with_base_work(workspace, report, base)
+    compared = with_pending_destructions(workspace, compared, base, concurrency)
     if _has_pending_work(compared) and _enables_deployments(workspace, base):
         compared = report
     return with_unplanned_roots(workspace, compared, base)
@@ -62,7 +64,7 @@ def _affected_part(unaffected: Callable[[], Set[UnitAddress]], prepared: Prepare
 
 
 def _has_pending_work(report: Report) -> bool:
-    return any(unit.on_base for section in report.environments for unit in section.units)
+    return any(unit.on_base or unit.pending for section in report.environments for unit in section.units)
 
 
 def _enables_deployments(workspace: Workspace, base: str) -> bool:

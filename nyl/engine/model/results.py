@@ -333,6 +333,17 @@ class Finding(_Verdict):
     ERROR = "error", Exit.ERROR
 
 
+class PendingDestructions(Struct, frozen=True):
+    """The destructions in a pull request's plan that commit `base` plans too. Plan comments store these fields."""
+
+    resources: tuple[ResourceChange, ...]
+    base: str
+    state: str | None = None
+    """The observed commit that the plan read."""
+    execution_key: str | None = None
+    """The unit's key at `base`, unless it waits for a producer there."""
+
+
 class UnitReport(Struct, frozen=True):
     """One unit's section. Fields that do not apply to the operation are None and are not shown.
 
@@ -422,6 +433,8 @@ class UnitReport(Struct, frozen=True):
     """plan: the secrets for which `secrets.redeploy` runs the unit. Used only for text."""
     is_uncompared: bool = False
     """plan: whether the unit could not be compared with the pull request's base branch. Used only for text."""
+    pending: PendingDestructions | None = None
+    """plan: set if a pull request changes the unit, but does not cause all its destructions. Used only for text."""
 
     @property
     def cause(self) -> Cause | None:
@@ -499,6 +512,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: the pull request edits or removes a unit, but causes no action."""
     incident: Incident | None = None
     """status, reconcile: set if the environment's latest deployment failed."""
+    base_source: str | None = None
+    """plan: the commit that the pull request's base branch deploys, if the units were compared with it."""
     unaffected: tuple[str, ...] = ()
     """plan: the units that have no row, because there is no state and the pull request does not affect them."""
     shipments: tuple[Shipment, ...] = ()

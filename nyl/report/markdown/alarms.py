@@ -134,6 +134,30 @@ def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, de
     return Block.title(Rank.LEAVING, text, Part.WARNINGS)
 
 
+def pending_destructions_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
+    """Return an alert that names the changed units' destructions that the branch `base` plans too, if any."""
+    bullets = []
+    actions = set[ResourceAction]()
+    for outcome in outcomes:
+        for unit in outcome.changed:
+            if unit.pending is None:
+                continue
+            name = _address(outcome.section.environment, unit, qualified)
+            changes = [f"{each.action} {code(clipped(each.address, _LONGEST))}" for each in unit.pending.resources]
+            bullets.append(f"\n> - {name}: {enumerated(changes, _SHORT_FORM)}")
+            actions.update(each.action for each in unit.pending.resources)
+    if not bullets:
+        return None
+    text = f"> [!IMPORTANT]\n> **Already pending on {base}**, and not approved by merging this pull request\n>"
+    text += "".join(bullets[:_MAX_PENDING])
+    if more := len(bullets[_MAX_PENDING:]):
+        text += f"\n> - Destructions in {counted(more, 'more unit')}"
+    if ResourceAction.REPLACE in actions:
+        text += f"\n>\n> If {base} is deployed first and this pull request replaces a resource again, "
+        text += "the merge approves that replacement."
+    return Block.title(Rank.LEAVING, text, Part.WARNINGS)
+
+
 def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool) -> Block | None:
     """Return an alert that names the teardowns and destructions that the branch `base` may already have, if any."""
     names = [

@@ -14,7 +14,14 @@ from nyl.core.text import counted, enumerated
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.results import EnvironmentReport, Finding, Report, ReportKind, Result, UnitReport
 from nyl.report.graphs import Mark, mermaid_text
-from nyl.report.markdown.alarms import alarms_block, destroyed_block, pending_block, policy_block, uncompared_block
+from nyl.report.markdown.alarms import (
+    alarms_block,
+    destroyed_block,
+    pending_block,
+    pending_destructions_block,
+    policy_block,
+    uncompared_block,
+)
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, fit_report, fit_with_notice, joined, linked
 from nyl.report.markdown.details import (
     approval_block,
@@ -153,6 +160,7 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
     yield destroyed_block(report.environments, qualified=qualified)
     yield pending_block(pending, _base(context), qualified=qualified, deploys=not report.is_plan_only)
     if not report.is_plan_only:
+        yield pending_destructions_block(outcomes, _base(context), qualified=qualified)
         yield uncompared_block(outcomes, _base(context), qualified=qualified)
     yield policy_block([Outcome(section) for section in report.environments], qualified=qualified)
     if changes := policy_changes_text(report):

@@ -17,7 +17,9 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.canonical import digest
-from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
+from nyl.core.structs import replace
+from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
+from nyl.engine.rules.comment_approvals import PlanComment
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.escape import clipped, code, table
 from nyl.report.markdown.records import decode_record, encode_record, last_line
@@ -70,6 +72,21 @@ class ShownEnvironment(Struct, frozen=True):
     """The units whose displayed changes the base branch already has. They are not in `units`."""
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
+    pending_destructions: dict[str, PendingDestructions] = {}
+    """By changed unit. They are not in `units`, so that earlier releases do not count them as approved."""
+
+    def comment_on(self, unit: str, number: int) -> PlanComment:
+        """Return one unit's part of the record in pull request `number`."""
+        replacements = self.replacements.get(unit, Replacements())
+        return PlanComment(
+            number,
+            own=self.units.get(unit, ShownUnit()),
+            pending=self.pending_destructions.get(unit),
+            inputs=replacements.inputs,
+            targets=replacements.targets,
+            on_base=unit in self.pending,
+            is_uncompared=unit in self.uncompared,
+        )
 
 
 class ShownRecord(Struct, frozen=True):
@@ -175,12 +192,24 @@ def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, Shown
     """A merge approves the pull request's own changes, not those that an earlier merge left waiting."""
     rows = [row for row in section.units if row.unit in displayed]
     own = [row for row in rows if not (row.on_base or row.is_uncompared)]
+    units = {row.unit: displayed[row.unit] for row in own}
+    pending_destructions = {}
+    for row in own:
+        if row.pending is None:
+            continue
+        shown = displayed[row.unit]
+        at_base = set(row.pending.resources)
+        caused = tuple(change for change in shown.resources if change not in at_base)
+        pending = tuple(change for change in shown.resources if change in at_base)
+        units[row.unit] = replace(shown, resources=caused)
+        pending_destructions[row.unit] = replace(row.pending, resources=pending)
     return ShownEnvironment(
         section.project,
-        units={row.unit: displayed[row.unit] for row in own},
+        units=units,
         replacements={row.unit: Replacements.of(row) for row in own},
         pending=tuple(row.unit for row in rows if row.on_base),
         uncompared=tuple(row.unit for row in rows if row.is_uncompared),
+        pending_destructions=pending_destructions,
     )
 
 

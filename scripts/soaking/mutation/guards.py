@@ -21,6 +21,7 @@ GUARDS: dict[str, str] = {
     "removal/preview_teardowns": "_warn",
     # Approvals
     "rules/approvals": "approve_option",
+    "rules/comment_approvals": "",
     "rules/permissions": "",
     "rules/reviewed_plan": "",
     "execution/approvals": "approval_warnings _no_effect_reason _no_effect_warning _approval_warning",

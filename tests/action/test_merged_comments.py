@@ -1,19 +1,20 @@
 """Which plan comments cover a destruction after the merge."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
-from nyl.cli.action.review import Destruction, MergedPlans
+from nyl.cli.action.merged_comments import MergedPlans
 from nyl.cli.comment import postable
 from nyl.core.clock import SystemClock
 from nyl.core.structs import replace
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, ReportKind, UnitReport
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.comment_approvals import Destruction
 from nyl.github.client import Access, GitHub
 from nyl.github.comment_targets import CommentTarget
 from nyl.report.markdown.budget import MarkdownContext
@@ -62,7 +63,8 @@ class Branch:
         plans = MergedPlans(workspace, "dev", self.github, REPOSITORY)
         targets = replacement_targets(REPLACE, {"disk.a": {"/zone": zone}})
         wanted = Destruction(ShownUnit(resources=REPLACE), frozenset({"db"}), targets=targets, kind="OpenTofu")
-        return [number for number, *_ in plans.shown({"db": wanted})]
+        [(_, approval)] = plans.approvals({"db": wanted})
+        return list(approval.counted)
 
 
 @pytest.fixture
@@ -102,11 +104,33 @@ def test_a_comment_stops_counting_when_its_change_is_reverted(branch: Branch, wo
     assert branch.covering() == []
 
 
-@pytest.mark.parametrize(("origin", "reason"), [("on_base", "already pending"), ("is_uncompared", "not be compared")])
-def test_a_comment_counts_only_for_its_own_changes(branch: Branch, capfd, origin: str, reason: str) -> None:
-    branch.merge(unit=replace(DB, **{origin: True}))
+@pytest.mark.parametrize("by_pin", [False, True])
+def test_a_rollback_does_not_revive_a_comment(branch: Branch, world: World, by_pin: bool) -> None:
+    good = world.git("rev-parse", "HEAD")
+    world.unit("db", script="echo two")
+    with patch.dict(world.environ, GIT_COMMITTER_DATE="2020-01-01T00:00:00Z"):
+        branch.merge()
+    world.reconcile()
+    if by_pin:
+        world.environment(source={"revision": "main", "commit": good}).commit()
+        world.reconcile()
+        world.environment().commit()
+    else:
+        world.reconcile("--source", good)
     assert branch.covering() == []
-    assert re.search(f"#1 does not count for db: .*{reason}", capfd.readouterr().out)
+
+
+def test_a_pending_replacement_counts_once_its_base_is_deployed(branch: Branch, world: World) -> None:
+    base = world.unit("db", script="echo two").commit()
+    request = branch.merge(unit=replace(DB, pending=PendingDestructions(REPLACE, base)))
+    comment = branch.server.comments[-1].body
+    assert "not approved by merging this pull request\n>\n> - `db`: replace `disk.a`" in comment
+    assert read_shown(comment).environments["dev"].units == {"db": ShownUnit()}  # earlier releases read only this
+    assert branch.covering() == []
+    world.git("reset", "--hard", base)
+    world.reconcile()
+    world.git("reset", "--hard", request.merge_sha)
+    assert branch.covering() == [1]
 
 
 @pytest.mark.parametrize(("origin", "covering"), [("on_base", [1]), ("is_uncompared", [])])
@@ -120,26 +144,11 @@ def test_a_comment_outlasts_an_edit_that_does_not_affect_the_unit(
     assert branch.covering() == covering
 
 
-def test_a_bots_comment_covers_no_loss_of_data(branch: Branch, capfd) -> None:
+def test_a_bots_comment_covers_no_loss_of_data(branch: Branch) -> None:
     request = branch.merge(author=BOT, merged_by=BOT)
     assert branch.covering() == []
-    assert "#1 does not count for db: a bot opened and merged" in capfd.readouterr().out
     request.merged_by = "mona"
     assert branch.covering() == [1]
-
-
-@pytest.mark.parametrize(
-    ("kind", "shown", "is_kept"),
-    [
-        ("OpenTofu", ShownUnit(resources=REPLACE), False),
-        ("Terraform", ShownUnit(resources=(ResourceChange("terraform_data.a", ResourceAction.DELETE),)), False),
-        ("Terraform", ShownUnit(resources=(ResourceChange("terraform_data.a", ResourceAction.REPLACE),)), True),
-        ("Publication", ShownUnit(resources=(ResourceChange("Job/migrate", ResourceAction.DELETE),)), True),
-        ("Command", ShownUnit(Action.TEARDOWN.value), False),
-    ],
-)
-def test_only_routine_changes_need_no_person(kind: str, shown: ShownUnit, is_kept: bool) -> None:
-    assert Destruction(shown, frozenset(), kind=kind).without_data_loss(shown) == (shown if is_kept else ShownUnit())
 
 
 def test_only_the_tokens_comment_for_the_final_head_and_this_project_counts(branch: Branch, world: World) -> None:

@@ -1,0 +1,214 @@
+"""Read the facts for `engine/rules/comment_approvals.py`: the branch's commits, their comments and the units' runs."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence, Set
+from functools import cache, partial
+from itertools import islice, product, takewhile
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.engine.model.results import Result
+from nyl.engine.prepare.project_identity import project_digest
+from nyl.engine.prepare.remotes import own_remote
+from nyl.engine.prepare.states import States, environment_named
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules.comment_approvals import (
+    CommentApproval,
+    Commit,
+    Destruction,
+    PlanComment,
+    UnitRun,
+    approved_destructions,
+    undeployed_commits,
+)
+from nyl.git.history import deepening
+from nyl.git.repository import Repository
+from nyl.github.client import GitHub
+from nyl.github.comment_targets import CommentTarget, checked_repository
+from nyl.github.comments import commit_pull_requests, own_comments
+from nyl.github.context import PullRequest
+from nyl.github.merges import is_unattended
+from nyl.report.markdown.plan_record import ShownEnvironment, read_shown
+from nyl.state.model.commit_message import SOURCE_COMMIT
+from nyl.state.storage.history import TransitionCommit, walk
+
+_MAX_COMMITS = 50
+"""Each commit costs an API request. An older change that is still pending waits for its digest."""
+_MAX_TRANSITIONS = 500
+_RAN = (Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.REMOVED, Result.RELEASED)
+_FAILED = (Result.FAILED, Result.UNCERTAIN)
+_OVERRIDES = frozenset({"sourceOverride", "worktreeSource"})
+_FILE = re.compile(rb"^diff --git ", re.MULTILINE)
+
+
+class Hunk(Struct, frozen=True):
+    """The lines that one change removes from a file and adds to it."""
+
+    file: bytes
+    removed: frozenset[bytes]
+    added: frozenset[bytes]
+
+    def overwrites(self, earlier: "Hunk") -> bool:
+        """Return whether this removes the lines that `earlier` added, or restores the lines that it only removed."""
+        undone = earlier.added <= self.removed if earlier.added else earlier.removed <= self.added
+        return self.file == earlier.file and undone
+
+
+def merged_requests(
+    workspace: Workspace, github: GitHub, repository: str, among: Set[str] | None = None
+) -> Iterator[PullRequest]:
+    """Yield the pull requests that the latest commits merged, newest first. Raises client and remote errors.
+
+    `among` restricts the search to these commits.
+    """
+    for commit in _branch_commits(workspace)[:_MAX_COMMITS]:
+        if among is None or commit.id in among:
+            requests = commit_pull_requests(github, checked_repository(repository), commit.id)
+            yield from _merging(requests, commit.id, repository)
+
+
+class MergedPlans:
+    """Reads one environment's plans from the token's own comments. Raises client, remote and state errors."""
+
+    def __init__(self, workspace: Workspace, environment: str, github: GitHub, repository: str) -> None:
+        self._workspace = workspace
+        self._environment = environment_named(workspace, environment)
+        self._github = github
+        self._repository = checked_repository(repository)
+        self._requests = cache(partial(commit_pull_requests, github, self._repository))
+        self._sections = cache(self._read_sections)
+        self._is_unattended = cache(partial(is_unattended, github))
+        self._hunks = cache(lambda old, new: list(_hunks(workspace.repository, old, new)))
+
+    def approvals(self, planned: Mapping[str, Destruction]) -> Iterator[tuple[str, CommentApproval]]:
+        """Yield each unit with the destructions that merges have approved."""
+        if self._environment.source.promotion_path:
+            return  # a pull request's plan does not describe the version that a later promotion deploys
+        store = States(self._workspace).store(self._environment)
+        transitions = walk(store.access, store.read().observed_commit)
+        history = _branch_commits(self._workspace)
+        ids = [commit.id for commit in history]
+        runs = self._runs(transitions, planned, history)
+        for unit, destruction in planned.items():
+            comments_of = partial(self._comments, ids, unit, destruction)
+            yield unit, approved_destructions(destruction, history, runs[unit], comments_of)
+
+    def _runs(
+        self, transitions: Iterator[TransitionCommit], planned: Mapping[str, Destruction], commits: Sequence[Commit]
+    ) -> dict[str, list[UnitRun]]:
+        """Return each unit's runs, newest first, as far back as one can have used a comment."""
+        runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
+        incomplete = set(planned)
+        states = frozenset[str]()
+        for transition in islice(transitions, _MAX_TRANSITIONS):
+            states |= {transition.commit}
+            time = transition.at.ns / 1e9
+            for unit in incomplete:
+                runs[unit] += self._runs_in(transition, planned[unit].names, states)
+            incomplete = {unit for unit in incomplete if _needs_earlier_runs(runs[unit], commits, time)}
+            if not incomplete:
+                break
+            if len(states) == _MAX_TRANSITIONS:
+                # The unread history may end with a rollback.
+                for unit in incomplete:
+                    runs[unit].append(UnitRun(time, is_override=True))
+        return runs
+
+    def _runs_in(self, transition: TransitionCommit, names: Set[str], states: frozenset[str]) -> Iterator[UnitRun]:
+        record = transition.record
+        # A pin is older than the commit that set it.
+        source = None if self._environment.source.commit else record.trailers.get(SOURCE_COMMIT)
+        for entry in map(record.units.get, sorted(names)):
+            if isinstance(entry, dict) and entry.get("result") in (*_RAN, *_FAILED):
+                yield UnitRun(
+                    transition.at.ns / 1e9,
+                    source,
+                    is_override=not _OVERRIDES.isdisjoint(record.summary),
+                    has_failed=entry["result"] in _FAILED,
+                    execution_key=entry.get("executionKey"),
+                    states=states,
+                )
+
+    def _comments(self, commits: Sequence[str], unit: str, planned: Destruction, commit: str) -> Iterator[PlanComment]:
+        """Yield a unit's part in the comments of the pull request that `commit` merged."""
+        index = commits.index(commit)
+        if index >= _MAX_COMMITS:
+            return
+        for request in _merging(self._requests(commit), commit, self._repository):
+            for section in self._sections(request):
+                comment = section.comment_on(unit, request.number)
+                # These facts cost API requests, so they are read only where they matter.
+                if comment.pending or planned.without_data_loss(comment.own) != comment.own:
+                    comment = replace(comment, is_unattended=self._is_unattended(request))
+                if unit in section.units:
+                    comment = replace(comment, overwritten_by=frozenset(self._overwriters(request, commits, index)))
+                yield comment
+
+    def _read_sections(self, request: PullRequest) -> list[ShownEnvironment]:
+        """Return the environment's part of each comment about the pull request's final head."""
+        sections = []
+        for comment in own_comments(self._github, CommentTarget(self._repository, request.number)):
+            record = read_shown(comment.body or "")
+            if record is not None and record.head == request.head_sha:
+                section = record.environments.get(self._environment.name)
+                if section is not None and section.project == project_digest(self._workspace):
+                    sections.append(section)
+        return sections
+
+    def _overwriters(self, request: PullRequest, commits: Sequence[str], index: int) -> Iterator[int | None]:
+        """Yield the pull request, or else None, of each later commit that overwrote part of the change at `index`."""
+        later = commits[:index]
+        earlier = commits[index + 1 :]
+        if not later or not earlier:
+            return
+        rebased = list(takewhile(lambda commit: request in self._requests(commit), earlier[:-1]))
+        change = self._hunks(earlier[len(rebased)], commits[index])
+        for commit in later:
+            if any(hunk.overwrites(own) for hunk, own in product(self._hunks(f"{commit}^", commit), change)):
+                numbers = [each.number for each in _merged(self._requests(commit), self._repository)]
+                yield from numbers or [None]
+
+
+def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read_until: float) -> bool:
+    """Return whether a run before the time `read_until` may have used a comment that still counts."""
+    undeployed = undeployed_commits(commits, runs)
+    if not undeployed:
+        return False
+    # A rollback's time may come from a workstation's clock, so the deployment before it is always read.
+    has_deployment = any(not (run.is_override or run.has_failed) for run in runs)
+    return not has_deployment or undeployed[-1].time < read_until
+
+
+def _merged(requests: Sequence[PullRequest], repository: str) -> list[PullRequest]:
+    """A commit's pull requests can include open ones, and those of other repositories in its fork network."""
+    return [request for request in requests if not request.is_open and request.repository.lower() == repository.lower()]
+
+
+def _merging(requests: Sequence[PullRequest], commit: str, repository: str) -> list[PullRequest]:
+    """GitHub reports the merge commit, the squashed commit or the last rebased commit as `merge_sha`."""
+    return [request for request in _merged(requests, repository) if request.merge_sha == commit]
+
+
+def _hunks(repository: Repository, old: str, new: str) -> Iterator[Hunk]:
+    patch = repository.checked("diff-tree", "-p", "-r", "-U0", "--no-renames", old, new)
+    for section in _FILE.split(patch)[1:]:
+        header, *hunks = section.split(b"\n@@ ")
+        for hunk in hunks:
+            lines = hunk.split(b"\n")[1:]
+            removed, added = (frozenset(line[1:] for line in lines if line[:1] == sign) for sign in (b"-", b"+"))
+            yield Hunk(header.partition(b"\n")[0], removed, added)
+
+
+def _branch_commits(workspace: Workspace) -> list[Commit]:
+    """Return HEAD and its first parents, newest first. Raises NYL-REMOTE-UNAVAILABLE."""
+    head = str(workspace.head)
+    lines = list[str]()
+    for _ in deepening(own_remote(workspace), head):
+        listing = workspace.repository.checked(
+            "rev-list", "--first-parent", "--timestamp", f"-{_MAX_COMMITS + 1}", head
+        )
+        lines = listing.decode().splitlines()
+        if len(lines) > _MAX_COMMITS:
+            break
+    return [Commit(commit, int(time)) for time, commit in map(str.split, lines)]

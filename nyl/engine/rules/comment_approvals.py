@@ -1,0 +1,251 @@
+"""Decide which of a unit's planned destructions a person has approved by merging a pull request.
+
+Suppose that pull request 1 deletes a volume, and that its plan comment shows this. Its merge approves the deletion
+once. If a rollback restores the volume, the comment is used up, and the second deletion waits.
+
+A merge approves only the destructions that it causes. If pull request 2 edits the module's README while the deletion
+waits, its comment lists the deletion as pending, and approves nothing.
+
+Two comments can also approve a destruction together. If 3 replaces a server, and 4 changes that server's image before 3
+is deployed, then 3 has caused the replacement and 4 has shown its final values.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from enum import StrEnum
+from itertools import takewhile
+
+from msgspec import Struct
+
+from nyl.core.structs import replace
+from nyl.engine.model.results import Action, PendingDestructions
+from nyl.engine.rules.lost_resources import lost_resources
+from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.project.units import TERRAFORM_KINDS
+from nyl.units.outcomes import ResourceAction, ResourceChange
+
+_NOTHING = ShownUnit()
+
+
+class Commit(Struct, frozen=True):
+    """A commit on the branch, with its time in seconds since the epoch."""
+
+    id: str
+    time: int
+
+
+class UnitRun(Struct, frozen=True):
+    """A recorded execution or teardown of the unit. `source` is its commit, if the environment follows the branch."""
+
+    time: float
+    source: str | None = None
+    is_override: bool = False
+    """Whether --source or --worktree selected the version, as in a rollback."""
+    has_failed: bool = False
+    execution_key: str | None = None
+    states: frozenset[str] = frozenset()
+    """The state commits that include this run."""
+
+    @property
+    def may_be_retried(self) -> bool:
+        """Whether the branch's next deployment continues this one."""
+        return self.has_failed and not self.is_override
+
+
+class PlanComment(Struct, frozen=True):
+    """The unit's part in the plan comment of the merged pull request `number`."""
+
+    number: int
+    own: ShownUnit = _NOTHING
+    """The displayed destructions that the pull request causes."""
+    pending: PendingDestructions | None = None
+    """The displayed destructions that its base branch planned too."""
+    inputs: str | None = None
+    """The digest of the unit's inputs."""
+    targets: Mapping[str, str] = {}
+    """A digest of each replacement's new values, by address."""
+    on_base: bool = False
+    """Whether the pull request does not change the unit, so that all its work was pending."""
+    is_uncompared: bool = False
+    is_unattended: bool = False
+    """Whether only bots handled the pull request."""
+    overwritten_by: frozenset[int | None] = frozenset()
+    """The later pull requests that reverted or rewrote some of its lines. None stands for a direct push."""
+
+
+class Destruction(Struct, frozen=True):
+    """A unit's planned destructive changes. `names` are its current and previous names."""
+
+    changes: ShownUnit
+    names: frozenset[str]
+    inputs: frozenset[str] = frozenset()
+    """The digests that identify the unit's inputs in the plan."""
+    targets: Mapping[str, str] = {}
+    kind: str = ""
+
+    def matching(self, shown: ShownUnit, comment: PlanComment) -> ShownUnit:
+        """Drop the displayed replacements that would have created something else."""
+        if comment.inputs in self.inputs:
+            return shown
+        same = {address for address, _ in comment.targets.items() & self.targets.items()}
+        kept = (each for each in shown.resources if each.action is not ResourceAction.REPLACE or each.address in same)
+        return replace(shown, resources=tuple(kept))
+
+    def without_data_loss(self, shown: ShownUnit) -> ShownUnit:
+        """Drop a displayed teardown, and the changes that `--no-destroy` would stop."""
+        if shown.action == Action.TEARDOWN:
+            return _NOTHING
+        lost = lost_resources(shown.resources) if self.kind in TERRAFORM_KINDS else ()
+        return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
+
+    def stateless(self) -> ShownUnit:
+        """Return the replacements that `--no-destroy` allows. Stopping at them would keep a failed release live."""
+        if self.kind not in TERRAFORM_KINDS or self.changes.action == Action.TEARDOWN:
+            return _NOTHING
+        allowed = self.without_data_loss(self.changes).resources
+        return ShownUnit(resources=tuple(change for change in allowed if change.action is ResourceAction.REPLACE))
+
+
+class Objection(StrEnum):
+    """Why a comment does not approve a destruction that it displays."""
+
+    ON_BASE = "its changes were already pending on the base branch"
+    PENDING = "some of its destructions were already pending on the base branch"
+    UNCOMPARED = "the unit could not be compared with the base branch"
+    OTHER_VALUES = "it showed a replacement with other values"
+    UNATTENDED = "a bot opened and merged the pull request, and no person approved it"
+    OVERWRITTEN = "a later commit changed the same lines"
+
+
+class CommentApproval(Struct, frozen=True):
+    """The approved destructions, and the pull requests whose comments did and did not count, newest first."""
+
+    changes: ShownUnit
+    counted: tuple[int, ...]
+    objections: tuple[tuple[int, Objection], ...]
+    """Empty if every planned destruction is approved."""
+
+
+def approved_destructions(
+    planned: Destruction,
+    commits: Sequence[Commit],
+    runs: Sequence[UnitRun],
+    comments_of: Callable[[str], Iterable[PlanComment]],
+) -> CommentApproval:
+    """Return the destructions that merges have approved. The branch's `commits` and the unit's `runs` are newest first.
+
+    `comments_of` returns the comments of the pull request that a commit merged. It is called only as far as needed.
+    """
+    approved = _NOTHING
+    counted = list[int]()
+    objections = list[tuple[int, Objection]]()
+    unrelated = set[int]()  # the pull requests that did not change the unit
+    pending_in = defaultdict[ResourceChange, set[int]](set)
+    seen_as_planned = set[ResourceChange]()  # the pending destructions whose final values a person saw
+
+    for commit in undeployed_commits(commits, runs):
+        for comment in comments_of(commit.id):
+            own, pending = _own_and_pending(comment, commits, runs)
+            overwriters = comment.overwritten_by - unrelated
+            valid, reasons = _still_valid(planned, comment, own, overwriters)
+            if not comment.is_unattended:
+                # A pull request that lists a destruction as pending has neither undone it nor caused it again.
+                lasting = (each for each in own.resources if overwriters <= pending_in[each])
+                valid |= ShownUnit(resources=tuple(each for each in lasting if each in seen_as_planned))
+            if valid != _NOTHING:
+                approved |= valid
+                counted.append(comment.number)
+
+            seen, _ = _still_valid(planned, comment, pending, overwriters)
+            seen_as_planned.update(seen.resources)
+            for change in pending.resources:
+                pending_in[change].add(comment.number)
+            if comment.on_base:
+                unrelated.add(comment.number)
+            objections += [(comment.number, each) for each in (*_why_not_own(comment, pending), *reasons)]
+        if approved.covers(planned.changes):
+            return CommentApproval(approved, tuple(counted), ())
+    return CommentApproval(approved, tuple(counted), tuple(objections))
+
+
+def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[Commit]:
+    """Return the newest commits, whose comments no run has used up.
+
+    Every run counts, because the last one may have gone back. The failures at the end leave their comments for a retry.
+    """
+    undeployed = len(commits)
+    awaits_retry = True
+    next_lag = 0
+    for run in runs:
+        lag = _lag(commits, run)
+        was_rolled_back = next_lag > lag
+        if was_rolled_back or not run.may_be_retried:
+            awaits_retry = False
+        if not awaits_retry:
+            undeployed = min(undeployed, lag)
+        next_lag = lag
+    return commits[:undeployed]
+
+
+def _lag(commits: Sequence[Commit], run: UnitRun) -> int:
+    """Count the commits that follow a run. If its source is not on the branch, the time decides."""
+    by_time = len(list(takewhile(lambda commit: commit.time > run.time, commits)))
+    ids = [commit.id for commit in commits]
+    if run.source not in ids:
+        return by_time
+    by_source = ids.index(run.source)
+    # A rollback may follow a killed run, whose commit the history lacks.
+    return min(by_source, by_time) if run.is_override else by_source
+
+
+def _own_and_pending(
+    comment: PlanComment, commits: Sequence[Commit], runs: Sequence[UnitRun]
+) -> tuple[ShownUnit, ShownUnit]:
+    """Divide a comment's destructions. Once its base is deployed, a further replacement is the pull request's own."""
+    pending = comment.pending
+    if pending is None:
+        return comment.own, _NOTHING
+    if not _is_deployed(pending, commits, runs):
+        return comment.own, ShownUnit(resources=pending.resources)
+    replaced = tuple(each for each in pending.resources if each.action is ResourceAction.REPLACE)
+    # A resource can be deleted a second time only if someone has restored it.
+    deleted = tuple(each for each in pending.resources if each.action is ResourceAction.DELETE)
+    return comment.own | ShownUnit(resources=replaced), ShownUnit(resources=deleted)
+
+
+def _is_deployed(pending: PendingDestructions, commits: Sequence[Commit], runs: Sequence[UnitRun]) -> bool:
+    """Return whether the base's work was deployed after the comment's plan, and not rolled back."""
+    last = next((run for run in runs if not run.may_be_retried), None)
+    if last is None or last.is_override or pending.state in last.states:
+        return False
+    # If the base's last commit did not change the unit, the run has an earlier one.
+    if pending.execution_key is not None and pending.execution_key == last.execution_key:
+        return True
+    ids = [commit.id for commit in commits]
+    return last.source in ids and pending.base in ids[ids.index(last.source) :]
+
+
+def _still_valid(
+    planned: Destruction, comment: PlanComment, displayed: ShownUnit, overwriters: Set[int | None]
+) -> tuple[ShownUnit, list[Objection]]:
+    """Return the displayed changes that were reviewed as they are planned now, and the objections to the others."""
+    objections = []
+    shown = planned.matching(displayed, comment)
+    if shown != displayed:
+        objections.append(Objection.OTHER_VALUES)
+    harmless = planned.without_data_loss(shown)
+    if comment.is_unattended and harmless != shown:
+        objections.append(Objection.UNATTENDED)
+        shown = harmless
+    if overwriters and shown != _NOTHING:
+        objections.append(Objection.OVERWRITTEN)
+        shown = _NOTHING
+    return shown, objections
+
+
+def _why_not_own(comment: PlanComment, pending: ShownUnit) -> list[Objection]:
+    if comment.on_base:
+        return [Objection.ON_BASE]
+    if comment.is_uncompared:
+        return [Objection.UNCOMPARED]
+    return [Objection.PENDING] if pending.resources else []

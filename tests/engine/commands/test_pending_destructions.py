@@ -1,0 +1,75 @@
+"""Which destructions of a changed unit are already pending on the base branch."""
+
+import pytest
+
+from nyl.core.clock import SystemClock
+from nyl.engine.commands.pending_destructions import shared_destructions
+from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
+from nyl.engine.model.events import Step
+from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
+from nyl.engine.prepare.workspace import Workspace
+from nyl.units.outcomes import ResourceAction, ResourceChange
+from tests.support import tools
+from tests.support.worlds.declarations import from_unit, resource
+
+BACKEND = 'terraform {\n  backend "local" {}\n}\n'
+SIZES = BACKEND + 'output "size" { value = %d }\n'
+DISK = BACKEND + 'variable "size" {}\nresource "random_id" "disk" { byte_length = var.size }\n'
+
+
+def changes(text):
+    """Parse a list such as `replace disk.a routine, delete disk.b`."""
+    entries = map(str.split, filter(None, text.split(",")))
+    return tuple(ResourceChange(at, ResourceAction(verb), **dict.fromkeys(marks, True)) for verb, at, *marks in entries)
+
+
+@pytest.mark.parametrize(
+    ("proposed", "at_base", "pending"),
+    [
+        ("delete disk.a, replace disk.b, update disk.c", "delete disk.a, update disk.c", "delete disk.a"),
+        ("replace disk.a", "replace disk.a", "replace disk.a"),
+        ("replace disk.a", "replace disk.b", ""),
+        ("delete disk.a", "replace disk.a", ""),
+        ("delete terraform_data.a", "delete terraform_data.a", "delete terraform_data.a"),
+        ("replace terraform_data.a", "replace terraform_data.a", ""),
+        ("replace disk.a routine", "replace disk.a", ""),
+        ("replace disk.a", "replace disk.a routine", ""),
+        ("replace disk.a leftover", "replace disk.a leftover", ""),
+        ("move disk.b, replace disk.b", "replace disk.a", "replace disk.b"),
+        ("move disk.b, replace disk.b, replace disk.a", "replace disk.a", "replace disk.a"),
+    ],
+)
+def test_only_a_loss_of_data_that_the_base_plans_is_pending(proposed, at_base, pending):
+    assert shared_destructions(changes(proposed), changes(at_base)) == changes(pending)
+
+
+def declare(world, name, **fields):
+    spec = {"source": {"path": name}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}, **fields}
+    return world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
+
+
+def propose(world):
+    """Commit the working tree as a pull request. Return its pending changes, and the number of plans at its base."""
+    base = world.git("rev-parse", "HEAD")
+    source = SourceChoice(proposal=Proposal(world.commit(), "main"))
+    events = []
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), events.append)
+    report = plan_pull_request(workspace, PlanRequest(Selection(("dev",)), source=source, preview=True), "main")
+    events.clear()
+    [section] = compare_with_base(workspace, report, base).environments
+    pending = [str(change) for row in section.units if row.pending for change in row.pending.resources]
+    return pending, sum(isinstance(event, Step) and event.text.startswith("planning ") for event in events)
+
+
+@pytest.mark.tools
+def test_the_base_is_planned_only_for_a_destruction_in_a_unit_that_has_work_there(world):
+    tools.tofu()
+    tools.providers()
+    declare(world, "sizes", outputs={"size": {"type": "number"}}).write("sizes/main.tf", SIZES % 4)
+    declare(world, "disk", variables={"size": from_unit("sizes", "size")}).write("disk/main.tf", DISK)
+    world.environment().initialise().reconcile()
+    assert propose(world.write("sizes/main.tf", SIZES % 8)) == ([], 0)
+    assert propose(world.write("disk/README.md", "Text")) == (["replace random_id.disk"], 2)
+    world.write("disk/typo.tf", "locals { a = var.unknown }\n").commit()
+    assert propose(world.remove("disk/typo.tf")) == ([], 2)
+    assert propose(world.write("sizes/main.tf", SIZES % 4)) == ([], 0)
