@@ -1,8 +1,8 @@
 """`nyl exec`: run a held unit's CLI against its recorded configuration.
 
 One transition records the repair and releases the lease before the tool starts. After that, the hold protects the unit.
-If the tool leaves the unit's state unchanged, a second transition withdraws the repair. In this order, a killed command
-always leaves a repair.
+If the tool does not start, or leaves the unit's state unchanged, a second transition withdraws the repair. In this
+order, a killed command always leaves a repair.
 """
 
 from collections.abc import Callable, Sequence
@@ -182,12 +182,14 @@ def run_unit_tool(
     progress(f"preparing the command for {unit.name}")
     command = native(unit.driver, resolved, context, receipt, arguments)
     if isinstance(command, Failed):
-        return ToolOutcome(command.message, cancelled=context.cancellation.cancelled)
+        return ToolOutcome(command.message, cancelled=context.cancellation.cancelled, is_unchanged=True)
     program = PurePath(command.argv[0]).name
     before = state_version(command) if compares_state else None
     progress(f"running {program} for {unit.name}")
     result = context.run_native(command, write)
     problem = interruption_reason(program, result, resolved.timeout)
+    if result.start_error is not None:
+        return ToolOutcome(problem or "", result, result.cancelled, is_unchanged=True)
     is_comparable = before is not None and problem is None and _has_saved_state(command, result)
     is_unchanged = is_comparable and state_version(command) == before
     if problem is None and result.exit_code != 0:

@@ -163,13 +163,17 @@ def test_a_tool_that_fails_or_is_killed_is_reported_and_its_repair_stays_recorde
     killed = tool(held, "sh", "-c", "kill -TERM $$", exits=3)
     assert "sh was killed by SIGTERM" in killed.stderr
     assert repair(held)["command"] == ["sh", "-c", "kill -TERM $$"]
-    missing = tool(held, "no-such-tool", exits=3)
-    assert "could not be started" in missing.stderr
-    unprepared = tool(held, "unprepared", exits=3)
-    assert "the tool could not be prepared" in unprepared.stderr
     reported = held.nyl("history", "-e", "dev", "--unit", "net").stdout.splitlines()
-    assert sum("exec" in line and "repaired" in line for line in reported) == 4
+    assert sum("exec" in line and "repaired" in line for line in reported) == 2
     assert held.ran() == []
+
+
+@pytest.mark.parametrize(
+    ("program", "problem"), [("no-such-tool", "not be started"), ("unprepared", "not be prepared")]
+)
+def test_a_tool_that_never_starts_leaves_no_repair(held: World, program: str, problem: str) -> None:
+    assert problem in tool(held, program, exits=3).stderr
+    assert repair(held) is None
 
 
 @pytest.mark.parametrize(
