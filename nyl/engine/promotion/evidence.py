@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from nyl.engine.promotion.states import SettledStates, scope_label
+from nyl.engine.promotion.states import SettledState, SettledStates, scope_label
 from nyl.engine.promotion.timeline import Revision
+from nyl.engine.rules.attestations import tested_units
 from nyl.engine.rules.versions import CommitResult
-from nyl.state.model.attestations import Attestation, AttestationResult
+from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult
 from nyl.state.model.commit_message import ENVIRONMENT, OPERATION, READ_DESIRED, SOURCE_COMMIT
 from nyl.state.model.lease import recorded_runs
 from nyl.state.model.promotions import FailureSummary, PromotionRecord, SummarizedAttestation
@@ -31,6 +32,8 @@ class EvidenceLog:
 
     states: SettledStates
     _commits: dict[str, str | None] = field(default_factory=dict)
+    _tested: dict[int, Revision] = field(default_factory=dict)
+    """By position, the observed commits that contain a result together with the receipts that it tested."""
 
     def results(self, scope: str, name: str, summary: FailureSummary | None = None) -> Iterator[CommitResult]:
         """Yield the results for a name, including those of runs that did not settle or are not yet imported."""
@@ -51,6 +54,15 @@ class EvidenceLog:
                 return
             if result := self._result(revision, scope, name):
                 yield result
+
+    def inputs_differ(self, state: SettledState | None, scope: str, first: CommitResult, second: CommitResult) -> bool:
+        """Return whether a unit that the test covers in `state` had different execution keys for two results."""
+        one = self._tested.get(first.position)
+        other = self._tested.get(second.position)
+        if state is None or one is None or other is None:
+            return False
+        units = state.record.ownership if scope == ENVIRONMENT_SCOPE else tested_units(scope, state.desired)
+        return any(self._execution_key(one, unit) != self._execution_key(other, unit) for unit in units)
 
     def promotions(self) -> Iterator[PastPromotion]:
         """Yield every record of every path. History is read only when a replaced record is needed."""
@@ -86,6 +98,7 @@ class EvidenceLog:
         stored = self._stored(revision, scope, name)
         if stored is None or stored == self._stored(self.states.observed.parent(revision), scope, name):
             return None
+        self._tested[revision.position] = revision
         commit = self._tested_commit(revision)
         return CommitResult(commit, stored, revision.position) if commit else None
 
@@ -98,6 +111,10 @@ class EvidenceLog:
             result = checkpoint.attestations.results.get(name) if checkpoint and checkpoint.attestations else None
             if result and result.result is AttestationResult.FAIL:
                 yield CommitResult(runs[run].record.source_commit, result, -1)
+
+    def _execution_key(self, revision: Revision, unit: str) -> str | None:
+        observed = self.states.reader.observed(revision, unit)
+        return observed.receipt.execution_key if observed and observed.receipt else None
 
     def _stored(self, revision: Revision | None, scope: str, name: str) -> Attestation | None:
         if revision is None:

@@ -9,6 +9,7 @@ a version inherits another commit's failure, because a summary omits the older p
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, islice
 
 from nyl.core.canonical import canonical_json
@@ -186,7 +187,8 @@ class Stages:
         stored = state.results.get(scope, {}).get(name) if state else None
         position = state.observed_position if state else None
         summary = self._summary(check, environment, commit, scope, name)
-        failure = standing_failure(commit, stored, position, log.results(scope, name, summary), self.contains)
+        differ = partial(log.inputs_differ, state, scope)
+        failure = standing_failure(commit, stored, position, log.results(scope, name, summary), self.contains, differ)
         if failure is None or summary is None:
             return failure
         # No pass can make a state promotable while its own receipts have this failure.
@@ -194,7 +196,7 @@ class Stages:
         if is_candidate and _is_same_failure(stored, failure):
             return failure
         # A summary omits older passes, and one of them may have cleared the failure.
-        return standing_failure(commit, stored, position, log.results(scope, name), self.contains)
+        return standing_failure(commit, stored, position, log.results(scope, name), self.contains, differ)
 
     def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
         """Return whether an environment has gone back from a state, or reverted one of its changes since `earlier`."""

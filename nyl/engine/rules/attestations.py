@@ -140,7 +140,7 @@ class UnitAttestations(Struct, frozen=True):
 
 def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
     """Return the run that last executed a stored unit and each of its dependencies there, by `environment/unit`."""
-    upstream = _upstream(unit, lambda name: _recorded_dependencies(snapshot.desired.get(name)))
+    upstream = tested_units(unit, snapshot.desired.get)
     observed = {name: snapshot.observed[name] for name in upstream if name in snapshot.observed}
     runs = {name: run for name, document in observed.items() if (run := followed_run(document.receipt))}
     return {str(UnitAddress(name, snapshot.environment)): run for name, run in runs.items()}
@@ -346,6 +346,11 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
         or record.applied_promotion_sequence != stored.applied_promotion_sequence
         or (record.undeployed_units or ()) != (stored.undeployed_units or ())
     )
+
+
+def tested_units(unit: str, desired_of: Callable[[str], DesiredUnit | None]) -> list[str]:
+    """Return a unit, and the units of its environment whose execution outdates its pass."""
+    return _upstream(unit, lambda name: _recorded_dependencies(desired_of(name)))
 
 
 def _upstream(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> list[str]:

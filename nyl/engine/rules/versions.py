@@ -22,6 +22,9 @@ _COMPARED_FAILURES = 20
 Contains = Callable[[str, str], bool | None]
 """Returns whether the first commit is or descends from the second; None if that history is unavailable."""
 
+Differ = Callable[["CommitResult", "CommitResult"], bool]
+"""Returns whether two results are known to have tested different inputs."""
+
 Change = tuple[object, object, object]
 """A file or setting, with its content before and after a change."""
 
@@ -91,13 +94,21 @@ def serialized_values(values: Mapping[str, PromotedValue]) -> bytes:
 
 
 def standing_failure(
-    commit: str, stored: Attestation | None, position: int | None, results: Iterable[CommitResult], contains: Contains
+    commit: str,
+    stored: Attestation | None,
+    position: int | None,
+    results: Iterable[CommitResult],
+    contains: Contains,
+    differ: Differ = lambda _a, _b: False,
 ) -> CommitResult | None:
     """Return the `fail` that applies to a commit. `results` are those for one name, newest first.
 
     The commit's own newest result decides. Without one, it inherits the failure of an earlier commit, unless a commit
     in between has passed. `stored` and `position` describe the commit's deployment, if there was one. A pass of a later
     commit with the same receipts counts as its own.
+
+    The stored pass also clears an earlier failure with other inputs. A rollback records such a pass under an older
+    commit, and the revert that follows keeps it, because it runs nothing.
     """
     newest: dict[str, CommitResult] = {}
     for result in results:
@@ -107,6 +118,7 @@ def standing_failure(
             return None
         newest.setdefault(result.commit, result)
     passes = [result for result in newest.values() if not result.failed]
+    kept = next((fix for fix in passes if fix.attestation == stored), None)
     for failure in islice((result for result in newest.values() if result.failed), _COMPARED_FAILURES):
         if contains(commit, failure.commit):
             fixes = (fix for fix in passes if contains(fix.commit, failure.commit))
@@ -115,7 +127,11 @@ def standing_failure(
             fixes = (fix for fix in passes if fix.position < failure.position)
         else:
             continue
-        if not any(contains(commit, fix.commit) for fix in fixes):
+        if any(contains(commit, fix.commit) for fix in fixes):
+            continue
+        # The inputs must differ, because a test without `dependsOn` keeps its pass when the bad change returns.
+        is_replaced = kept is not None and kept.position < failure.position and differ(kept, failure)
+        if not is_replaced:
             return failure
     return None
 

@@ -114,6 +114,21 @@ def test_only_a_pass_that_tested_the_fix_clears_a_failure(log, stored, position,
     assert bool(standing_failure("ab", stored, position, results, str.startswith)) is failed
 
 
+@table(
+    "log, stored, differs, failed",
+    {
+        "a revert keeps the rollback's pass": ([("a", PASS), ("ab", FAIL)], PASS, True, False),
+        "the test does not cover the change": ([("a", PASS), ("ab", FAIL)], PASS, False, True),
+        "the pass is outdated": ([("a", PASS), ("ab", FAIL)], None, True, True),
+        "the pass precedes the failure": ([("ab", FAIL), ("a", PASS)], PASS, True, True),
+        "the commit itself failed": ([("a", PASS), ("abc", FAIL)], PASS, True, True),
+    },
+)
+def test_a_stored_pass_clears_an_earlier_failure_with_other_inputs(log, stored, differs, failed):
+    results = [CommitResult(commit, result, number) for number, (commit, result) in enumerate(log)]
+    assert bool(standing_failure("abc", stored, 0, results, str.startswith, lambda *_: differs)) is failed
+
+
 def test_an_ancestor_of_a_promoted_hotfix_goes_back():
     assert goes_back("a", "ax", str.startswith, lambda: ["ab"]) is True
 

@@ -1,7 +1,5 @@
 """A failed attestation or a rollback rejects a commit, and a plain promotion never goes back."""
 
-import shlex
-
 import pytest
 
 from tests.support.faults.crashes import open_gate, start_until, waits
@@ -130,21 +128,32 @@ def test_verify_is_not_suggested_for_a_script_without_a_verify_step(world):
         assert ("--unit smoke --reapply" in fix, "nyl verify" in fix) == (True, False)
 
 
-def test_the_first_printed_command_clears_a_failure_that_was_rolled_back_and_reverted(world):
-    def declare(result):
-        script = f"""echo '{{"smoke": "{result}"}}' > "$NYL_ATTESTATIONS" """
-        world.unit("smoke", script=script, verify=script, idempotent=True, attestations=[{"name": "smoke"}])
-        return world.commit()
+def roll_back_a_failed_test(world: World, depends_on: list) -> None:
+    """Deploy an `app` that fails its smoke test, and return to the one that passes."""
+    live = world.tmp / "live"
+    script = f"""printf '{{"smoke": "%s"}}' $(cat {live}) > "$NYL_ATTESTATIONS" """
+    live.write_text("pass")
+    world.unit(
+        "smoke", script=script, verify=script, idempotent=True, attestations=[{"name": "smoke"}], dependsOn=depends_on
+    )
+    good, bad = (world.unit("app", script=f"echo {result} > {live}").commit() for result in ("pass", "fail"))
+    for commit in (bad, good):
+        world.reconcile("--source", commit)
+        world.nyl("verify", "-e", "dev", "--unit", "smoke", exits=(0, 3))
 
-    good = declare("pass")
-    declare("fail")
-    world.reconcile()
-    world.reconcile("--source", good)
-    revert = declare("pass")
-    world.reconcile()
-    fix = refusal(world, "--revision", revert)["fix"]
-    world.nyl(*shlex.split(fix.split("`")[1])[1:])
-    assert revert in world.nyl("promote", "staging").stdout
+
+@pytest.mark.parametrize("dependency", ["app", {"unit": "app", "rerun": True}], ids=["plain", "rerun"])
+def test_the_deployed_commit_is_promoted_after_a_rollback_and_a_revert(world, dependency):
+    roll_back_a_failed_test(world, [dependency])
+    world.git("revert", "--no-edit", "HEAD")
+    for line in (1, 2):
+        assert release(world, line) == promote(world)["sourceCommit"]
+    world.reconcile("-e", "staging")
+
+
+def test_a_pass_that_outlives_the_return_of_the_bad_change_clears_nothing(world):
+    roll_back_a_failed_test(world, [])
+    assert "has not passed since" in refusal(world, "--revision", release(world, 1))["message"]
 
 
 def test_a_pass_is_recorded_again_after_a_late_failure(world):
