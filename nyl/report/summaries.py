@@ -1,7 +1,7 @@
 """Write the lines that end a report: what was found or done, and what to do next."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
@@ -10,6 +10,7 @@ from nyl.core.sentences import CommandLine
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
+from nyl.engine.rules.lost_resources import lost_resources
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.project.units import TERRAFORM_KINDS
 from nyl.report.facts import counts_text, state_word
@@ -28,6 +29,7 @@ _PLANNED = {
     Action.NONE: "unchanged",
 }
 _SUPERSEDED = "left to a newer commit"
+_NO_DESTROY = "--no-destroy"
 _STUCK = ("blocked", "held")
 _NAMED_ENVIRONMENTS = 5
 
@@ -66,15 +68,39 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
         return _summary(headline, None, "Merge the branch to apply it.", alert)
     if any(has_policy_result(unit, "skipped", "deny", "approval") for section in sections for unit in section.units):
         return _summary(headline, "yellow", "Set the variables that the skipped policies need, then plan again.", alert)
-    line = " ".join(
-        [f"nyl {command} {_selected(sections)}", *map(shlex.quote, options), *_permissions(sections, command)]
-    )
-    approvals = list(_approvals(sections))
-    if not approvals:
-        return _summary(headline, None, f"Run `{line}` to apply it.", alert)
+    permissions = list(_permissions(sections, command))
+    line = " ".join([f"nyl {command} {_selected(sections)}", *map(shlex.quote, options), *permissions])
+    return _summary(headline, None, "", alert) + _apply_advice(sections, line, is_guarded=_NO_DESTROY in permissions)
+
+
+def _apply_advice(sections: Sequence[EnvironmentReport], line: str, *, is_guarded: bool) -> str:
+    """Complete a command with the approvals that it needs to apply the plan. `is_guarded` means --no-destroy."""
+    required = list(_approvals(sections, approval_argument))
+    if not is_guarded:
+        return _run_advice(line, required)
+    deletions = list(_approvals(sections, _deletion_approval))
+    if deletions and any(section.is_rollback for section in sections):
+        # No one wrote a rollback's deletions, so the first command that the reader finds must not approve them.
+        advice = _command_block("To roll back, but stop before each deletion, run:", line, required)
+        advice += _command_block("To apply the whole plan, run:", line, required + deletions)
+    else:
+        advice = _run_advice(line, required + deletions)
+    if provisional := enumerated(_provisional_deletions(sections)):
+        note = f"The deletions in {provisional} are provisional, so the run shows them again and waits for approval."
+        advice += "".join(f"{each}\n" for each in wrapped(note))
+    return advice
+
+
+def _run_advice(line: str, approvals: Sequence[str]) -> str:
+    if approvals:
+        return _command_block("To approve and apply it, run:", line, approvals)
+    return "".join(f"{each}\n" for each in wrapped(f"Run `{line}` to apply it."))
+
+
+def _command_block(opening: str, line: str, approvals: Sequence[str]) -> str:
     # A digest does not fit next to other text, and the command must stay valid when it is copied.
     continued = " \\\n    ".join(map(one_line, [line, *approvals]))
-    return _summary(headline, None, "To approve and apply it, run:", alert) + f"  {continued}\n"
+    return "".join(f"{each}\n" for each in (*wrapped(opening), f"  {continued}"))
 
 
 def _alert(sections: Sequence[EnvironmentReport]) -> str:
@@ -235,7 +261,7 @@ def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterato
         yield "--allow-teardown"
     is_incomplete = any(_unplanned(sections)) or any(_assumes_inputs(unit) for each in sections for unit in each.units)
     if is_incomplete or any(section.is_rollback for section in sections):
-        yield "--no-destroy"
+        yield _NO_DESTROY
 
 
 def _assumes_inputs(unit: UnitReport) -> bool:
@@ -243,10 +269,29 @@ def _assumes_inputs(unit: UnitReport) -> bool:
     return unit.kind in TERRAFORM_KINDS and unit.preview is not None and bool(unit.preview.assumed)
 
 
-def _approvals(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
+def _loses_resources(unit: UnitReport) -> bool:
+    return unit.kind in TERRAFORM_KINDS and bool(lost_resources(unit.resources or ()))
+
+
+def _deletion_approval(unit: UnitReport) -> str | None:
+    """Return the value of --approve for a complete plan that only --no-destroy would stop."""
+    is_complete = unit.verdict is Action.EXECUTE and unit.preview is None
+    if is_complete and unit.shown_digest and _loses_resources(unit):
+        return f"{unit.unit}={unit.shown_digest}"
+    return None
+
+
+def _provisional_deletions(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
+    """Yield the units that --no-destroy is expected to stop, and whose plans have no digest to approve yet."""
     for section in sections:
         prefix = _unit_prefix(section, sections)
-        yield from (f"--approve {prefix}{value}" for value in map(approval_argument, section.units) if value)
+        yield from (prefix + unit.unit for unit in section.units if unit.preview and _loses_resources(unit))
+
+
+def _approvals(sections: Sequence[EnvironmentReport], argument: Callable[[UnitReport], str | None]) -> Iterator[str]:
+    for section in sections:
+        prefix = _unit_prefix(section, sections)
+        yield from (f"--approve {prefix}{value}" for value in map(argument, section.units) if value)
 
 
 def _unit_prefix(section: EnvironmentReport, sections: Sequence[EnvironmentReport]) -> str:

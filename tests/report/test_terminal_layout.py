@@ -53,6 +53,23 @@ def test_a_module_that_was_planned_with_an_assumed_input_is_protected() -> None:
     assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(plan(unit), "reconcile")
 
 
+DELETION = (ResourceChange("record.old", ResourceAction.DELETE),)
+DNS = UnitReport("dns", "OpenTofu", Action.EXECUTE, resources=DELETION, changes="-", change_digest="sha256:1")
+
+
+def test_the_command_approves_the_deletions_of_complete_plans_only() -> None:
+    wait = ProducerWait(("build",))
+    app = UnitReport("app", "OpenTofu", Action.BLOCKED, wait=wait, preview=Preview(("tag",)), resources=DELETION)
+    summary = plan_summary(Report(ReportKind.PLAN, (EnvironmentReport("prod", (DNS, app)),)), "reconcile")
+    assert "--no-destroy \\\n    --approve dns=sha256:1\nThe deletions in app are provisional" in summary
+    assert "--approve" not in plan_summary(plan(DNS), "reconcile")
+
+
+def test_only_the_second_command_approves_the_deletions_of_a_rollback() -> None:
+    summary = plan_summary(plan(DNS, is_rollback=True), "reconcile")
+    assert summary.index("--no-destroy\n") < summary.index("--approve dns=sha256:1")
+
+
 def test_the_plan_of_a_promoted_rollback_advises_no_destroy() -> None:
     report = plan(UnitReport("db", "OpenTofu", Action.EXECUTE), is_rollback=True)
     assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(report, "reconcile")
