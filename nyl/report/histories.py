@@ -6,7 +6,7 @@ from typing import Any
 from nyl.core.text import enumerated
 from nyl.engine.commands.state import PastTransition
 from nyl.engine.model.results import Facts, Report, Result
-from nyl.report.facts import SHORT_ID_LENGTH, commit_text, counts_text, person, time_text
+from nyl.report.facts import SHORT_ID_LENGTH, commit_title, counts_text, person, time_text
 from nyl.report.tables import table
 from nyl.report.terminal import one_line
 from nyl.report.text import report_text
@@ -22,17 +22,18 @@ def history_text(transitions: Sequence[PastTransition], unit: str | None = None,
     if not transitions:
         return "no transitions\n" if facts is None else "no history\n"
     if facts is not None:
+        # A rollback takes the source commit. The state's commit would be mistaken for it.
         described = [
             (
-                transition.commit[:SHORT_ID_LENGTH],
+                (transition.source or "")[:SHORT_ID_LENGTH],
                 time_text(transition.at, facts),
                 person(transition.author),
                 ": ".join(filter(None, (transition.operation, _results(transition, unit)))),
             )
             for transition in transitions
         ]
-        notes = [commit_text(transition.source or "", facts) for transition in transitions]
-        return table(("REVISION", "WHEN", "BY", "OPERATION"), described, notes)
+        notes = [commit_title(transition.source or "", facts) for transition in transitions]
+        return table(("SOURCE", "WHEN", "BY", "OPERATION"), described, notes)
     rows = [
         (
             transition.at.iso_seconds(),

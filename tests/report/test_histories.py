@@ -2,6 +2,7 @@
 
 from nyl.core.clock import Instant
 from nyl.engine.commands.state import PastTransition
+from nyl.engine.model.results import Facts
 from nyl.report.histories import history_text
 from tests.engine.rules.tables import table
 
@@ -21,3 +22,10 @@ SIX = dict.fromkeys("abcdef", "executed")
 def test_up_to_five_units_that_ran_or_failed_are_named(results, expected):
     transition = PastTransition(Instant(0), "reconcile", "Alice", None, None, "8400", results)
     assert history_text([transition]).endswith(f"  {expected}\n")
+
+
+def test_a_terminal_shows_only_the_commit_that_a_rollback_accepts():
+    transition = PastTransition(Instant(0), "reconcile", "Alice", "1" * 40, None, "2" * 40, {})
+    lines = history_text([transition], facts=Facts(Instant(0))).splitlines()
+    assert [line.split()[0] for line in lines] == ["SOURCE", "11111111"]
+    assert "2" * 12 in history_text([transition])

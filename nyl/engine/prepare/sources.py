@@ -23,6 +23,7 @@ from nyl.engine.model.requests import Proposal
 from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.inputs import UnitContents, UnitInputs
 from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.state_commits import reject_state_commit
 from nyl.engine.prepare.units import CheckedUnit, declared_inputs, inputs_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.history import fetch_nearby, is_ancestor, precedes, squash_commit
@@ -350,6 +351,7 @@ def _search_remote(remote: SourceRemote, environment: Environment, commit: str, 
     patterns = [*_protected_patterns(remote, environment), *(remote.revision_ref(name) for name in revisions)]
     found = remote.search(commit, patterns)
     if not found:
+        reject_state_commit(remote.objects, commit, Code.SOURCE_UNREACHABLE)
         # Deduplicate the default branch, which may be searched both by name and as HEAD.
         searched = list(dict.fromkeys(map(remote.spelled, sorted(found.searched) or patterns)))
         push = "" if remote.is_embedded else " and push"

@@ -315,6 +315,9 @@ class Workspace:
     def check_project_at(self, commit: str) -> None:
         """Raise NYL-PROJECT-MISSING for a commit without the project, and NYL-PATH-REFUSED as `folder_at`."""
         if not self.has_project_at(commit):
+            from nyl.engine.prepare.state_commits import reject_state_commit
+
+            reject_state_commit(self.objects, commit, Code.PROJECT_MISSING)
             path = _file_in(self.folder_at(commit))
             raise NylError(
                 Code.PROJECT_MISSING,
