@@ -10,7 +10,7 @@ from nyl.core.sentences import CommandLine, Sentence
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident
 
-DELETION_RISK = "Terraform's deletions wait for approval, but older scripts and manifests can still delete resources"
+DELETION_RISK = "An older version can delete resources"
 """--no-destroy covers only the plans of Terraform and OpenTofu."""
 NEXT_MERGE = "The next merge deploys the branch again, and may wait to delete resources that only this commit declares."
 
@@ -74,9 +74,10 @@ def precautions(incident: Incident) -> list[str]:
         sentences.append(f"The rollback undoes the last {incident.undone} deployments.")
     if incident.needs_import:
         sentences.append("Make sure that the interrupted run's runner has stopped.")
-    if incident.retried:
-        names = enumerated(f"`{unit}`" for unit in incident.retried)
+    if names := enumerated(f"`{unit}`" for unit in incident.retried if unit not in incident.forward_only):
         sentences.append(f"Check what the failed run did, because these steps allow {names} to run again.")
+    if names := enumerated(f"`{unit}`" for unit in incident.retried if unit in incident.forward_only):
+        sentences.append(f"The rollback skips the forward-only {names}, so check what the failed run changed.")
     return sentences
 
 

@@ -7,9 +7,19 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind, UnitReport, UnitState
+from nyl.engine.model.results import (
+    Deployment,
+    EnvironmentReport,
+    Facts,
+    Incident,
+    Report,
+    ReportKind,
+    UnitReport,
+    UnitState,
+)
 from nyl.engine.rules.conditions import condition_warning
 from nyl.engine.rules.decision import failure_stop
+from nyl.git.history import CommitSummary
 from nyl.project.resources import EnvironmentSource
 from nyl.report.html.page import html_text
 from nyl.report.markdown.budget import MarkdownContext
@@ -129,3 +139,33 @@ def test_a_job_names_the_operation_deploy_unless_the_rollback_selects_units() ->
     )
     assert f"`operation: deploy`, `environment: prod`, `revision: {GOOD.source_commit}`" in whole
     assert "run in a terminal" in partial
+
+
+def failed_migration(output: str = "column has nulls") -> Report:
+    (section,) = status(replace(PROMOTED, forward_only=("db",))).environments
+    stop = failure_stop("exit 1", "execution", retryable=False)
+    unit = replace(section.units[0], category="execution", stop=stop, tool_error=output)
+    warning = condition_warning("prod", unit, EnvironmentSource(promotion_path="release"))
+    facts = Facts(Instant(0), {"1" * 40: CommitSummary("Add orders"), "2" * 40: CommitSummary("Thank @all")})
+    return Report(ReportKind.STATUS, (replace(section, units=(unit,), diagnostics=(warning,)),), facts=facts)
+
+
+def test_a_comment_starts_with_the_cause_one_way_forward_and_one_way_back() -> None:
+    text = markdown_text(failed_migration(), MarkdownContext())
+    parts = [
+        "`Thank @all`",
+        "`Add orders`",
+        "column has nulls",
+        "Fix: ",
+        "skips the forward-only",
+        "--revision",
+        "| Unit",
+    ]
+    assert [text.count(part) for part in parts] == [1] * len(parts)
+    assert sorted(parts, key=text.index) == parts
+
+
+def test_a_long_error_is_complete_only_below_the_rollback() -> None:
+    output = "\n".join(f"line {number}" for number in range(400))
+    above, _, below = markdown_text(failed_migration(output), MarkdownContext()).partition("To roll back")
+    assert ("line 399" in above, output in above, output in below) == (True, False, True)

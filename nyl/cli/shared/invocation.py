@@ -136,7 +136,7 @@ def run_operation(
             hide_values(workspace.secret_values())  # also loads the variables here, where an error is reported
             secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
-            if view.is_interactive or report.activity is not None:
+            if view.is_interactive or report.activity is not None or _has_incident(report):
                 from nyl.engine.prepare.facts import with_facts
 
                 report = with_facts(workspace, report)
@@ -184,6 +184,9 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
             if summary := view.summary(quieted(report)):
                 view.write(f"\n{summary}")
     elif view.form is Form.TEXT and kind in _RESULT_KINDS and view.progress is not ProgressMode.OFF:
+        # On GitHub, the job's summary names workflows instead, which do not bypass the required reviewers.
+        if "NYL_ACTION_OPERATION" not in environ:
+            _log_rollbacks(report)
         _log_summary(report)
     elif view.form is Form.TEXT and kind is ReportKind.STATUS:
         _log_rollbacks(report)
@@ -296,9 +299,13 @@ def _log_summary(report: Report) -> None:
         write_err(f"\n{summary}")
 
 
+def _has_incident(report: Report) -> bool:
+    return any(section.incident for section in report.environments)
+
+
 def _log_rollbacks(report: Report) -> None:
-    """End a piped status with the rollbacks. They go to stderr, because scripts read piped stdout."""
-    if not any(section.incident for section in report.environments):
+    """Add the rollbacks to a piped report. They go to stderr, because scripts read piped stdout."""
+    if not _has_incident(report):
         return
     from nyl.report.terminal_layout import rollbacks_text
 

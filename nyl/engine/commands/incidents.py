@@ -18,7 +18,7 @@ from nyl.engine.promotion.states import SettledStates
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.deployment import failed_executions, retried_units
 from nyl.engine.rules.ledger import Ledger
-from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
+from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback
 from nyl.project.resources import Environment
 from nyl.project.sops_files import SopsFile
 from nyl.project.units import is_forward_only
@@ -70,8 +70,7 @@ def with_incident(
     if target is None:
         return _with_rotation_first(replace(section, incident=incident)) if has_failed else section
     incident = _with_commands(invocation, prepared, ledger, incident, target)
-    diagnostics = tuple(with_rollback_commit(diagnostic, incident) for diagnostic in section.diagnostics)
-    return _with_rotation_first(replace(section, incident=incident, diagnostics=diagnostics))
+    return _with_rotation_first(replace(section, incident=incident))
 
 
 def _find_run(

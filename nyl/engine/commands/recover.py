@@ -26,6 +26,7 @@ from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import restore_run
 from nyl.engine.rules.attempts import attempts_of, has_attempt, last_success, with_known_attempts, without_attempts
 from nyl.engine.rules.attestations import checkpoint_changes
+from nyl.engine.rules.decision import forward_only_commit
 from nyl.engine.rules.evidence import EvidenceCheckpoint, evidence_of, obsolete_evidence
 from nyl.engine.rules.lifecycle import (
     abandon_command,
@@ -43,6 +44,7 @@ from nyl.engine.run.transaction import (
     named_units,
 )
 from nyl.git.config import Identity
+from nyl.git.history import precedes
 from nyl.state.leasing.outage import SavedRun
 from nyl.state.model.documents import (
     AbandonedTeardown,
@@ -255,15 +257,21 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
 
 
 def _is_reverted(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> bool:
-    """Return whether the commit of the next reconcile has undone the change that did not finish."""
+    """Return whether the commit of the next reconcile undoes the unfinished change, and runs the unit."""
     document = snapshot.desired[unit]
-    succeeded = last_success(document, snapshot.observed.get(unit))
+    observed = snapshot.observed.get(unit)
+    succeeded = last_success(document, observed)
     if succeeded is None or document.deletion is not None:
         return False
     # The answer only adds a warning, so a missing commit or an invalid project must not stop the recovery.
     with suppress(NylError):
-        commits = (succeeded.source_commit, document.source_commit, _next_commit(workspace, snapshot))
+        next_commit = _next_commit(workspace, snapshot)
         remote = SourceRemote(workspace)
+        # A rollback skips a forward-only unit, whereas a revert runs it.
+        is_forward_only = forward_only_commit(document.spec, document, observed) is not None
+        if is_forward_only and precedes(workspace.repository, remote.refs, next_commit, document.source_commit, ()):
+            return False
+        commits = (succeeded.source_commit, document.source_commit, next_commit)
         versions = UnitVersions(workspace, snapshot.environment)
         old, failed, following = (versions.version(unit, remote.revision(commit)) for commit in commits)
         return following == old and failed != old

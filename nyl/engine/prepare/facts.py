@@ -12,6 +12,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Facts, Report, UnitRunFacts
 from nyl.engine.prepare.states import state_of
 from nyl.engine.prepare.workspace import Workspace
+from nyl.git.graph import CommitGraph
 from nyl.git.history import CommitSummary, authors_by_trailer, summarize_commits
 from nyl.git.repository import Repository
 from nyl.state.model.commit_message import RUN_ID
@@ -27,6 +28,7 @@ def read_facts(workspace: Workspace, commits: Iterable[str | None], state: Repos
         found |= summarize_commits(workspace.repository, wanted)
         if state is not None and state.git_dir != workspace.repository.git_dir:
             found |= summarize_commits(state, wanted - found.keys())
+        found |= _recorded_titles(workspace.repository, wanted - found.keys())
     return Facts(workspace.clock.now(), found)
 
 
@@ -70,6 +72,14 @@ def with_authors(
         )
         for section in sections
     )
+
+
+def _recorded_titles(repository: Repository, commits: set[str]) -> dict[str, CommitSummary]:
+    """Describe the commits that a shallow clone knows only from comparing them, such as the deployed one."""
+    if not (commits and repository.is_shallow):
+        return {}
+    nodes = CommitGraph(repository).nodes(commits)
+    return {commit: CommitSummary(node.title) for commit, node in nodes.items() if node.title}
 
 
 def _commits(section: EnvironmentReport) -> Iterator[str | None]:

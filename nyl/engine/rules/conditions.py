@@ -91,7 +91,7 @@ def with_rollback_fix(warning: Diagnostic, *, is_forward_only: bool = False, is_
         )
     else:
         step = Sentence(
-            "to roll back without this unit, run ",
+            "if its newer version works, roll back without this unit: run ",
             command("hold", environment, unit=unit, reason=REASON),
             " and reconcile again",
             "" if is_forward_only else ", and set `forwardOnly: true` to skip it in future rollbacks",
@@ -217,14 +217,7 @@ def _fix_and_run(step: str, commands: str, environment: str, source: Environment
     """Also explain how a correction reaches an environment that would otherwise run the same commit again."""
     if source and source.promotion_path:
         condition = f"; {environment} runs its promoted commit, so if the correction is a new commit, "
-        promotion = Sentence(
-            condition,
-            "first promote it with ",
-            command("promote", path=source.promotion_path),
-            ", or roll back with ",
-            command("promote", path=source.promotion_path, revision="<commit>", reason=REASON),
-            ";",
-        )
+        promotion = Sentence(condition, "first promote it with ", command("promote", path=source.promotion_path), ";")
         # A workflow deploys by promoting the failed commit again, which would undo a newer promotion.
         before = Phrase(promotion, in_workflow=",")
         after = Phrase("", in_workflow=f"{condition}promote that commit instead")
@@ -236,6 +229,7 @@ def _fix_and_run(step: str, commands: str, environment: str, source: Environment
 
 
 def _as_rollback(line: CommandLine) -> CommandLine:
+    """The reader may have selected an earlier commit instead of a corrected one."""
     return line.with_options(no_destroy=line.name == "reconcile")
 
 

@@ -8,8 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import CommandLine, command, map_commands
+from nyl.core.sentences import CommandLine, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, Incident
 from nyl.engine.rules.next_steps import ROLLBACK_REASON
@@ -63,18 +62,6 @@ def with_rollback(
     plan = _review(name, promotions, source)
     review = plan and plan.with_options(unit=target.only)
     return replace(incident, rollback=steps, review=review, retried=tuple(retried))
-
-
-def with_rollback_commit(diagnostic: Diagnostic, incident: Incident) -> Diagnostic:
-    """Put the incident's promotion in place of `nyl promote PATH --revision <commit>` in a fix."""
-    promotions = {step.values("path")[0]: step for step in incident.rollback if step.name == "promote"}
-
-    def complete(line: CommandLine) -> CommandLine:
-        if line.name != "promote" or line.values("revision") != ["<commit>"]:
-            return line
-        return promotions.get(line.values("path")[0], line)
-
-    return replace(diagnostic, fix=map_commands(diagnostic.fix, complete))
 
 
 def _replaced_promotions(target: RollbackTarget, promoted: Mapping[str, PromotionRecord]) -> Iterator[PromotionRecord]:

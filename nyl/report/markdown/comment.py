@@ -41,7 +41,7 @@ from nyl.report.markdown.grouping import (
     shared_diagnostics,
     split_by_origin,
 )
-from nyl.report.markdown.incidents import incident_block
+from nyl.report.markdown.incidents import incident_blocks, without_causes
 from nyl.report.markdown.listings import changes_blocks, existing, folded, leaving_block, unchanged_block
 from nyl.report.markdown.outcomes import RUNNING, Outcome, headline, resource_totals, units_of
 from nyl.report.markdown.plan_only import compared_with_base, next_step_block
@@ -166,7 +166,7 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
     if changes := policy_changes_text(report):
         yield Block.title(Rank.ALARMS, f"> [!IMPORTANT]\n> {prose(changes)}", Part.WARNINGS)
     for section in report.environments:
-        yield incident_block(section, context)
+        yield from incident_blocks(section, report.facts, context)
     yield next_step_block(report)
     yield environment_block(report.all_diagnostics)
     yield error_block(report.diagnostics)
@@ -292,7 +292,8 @@ def _section(
     """Yield the changes of environments that have some in common."""
     kind = report.kind
     first, *others = group
-    diagnostics = shared_diagnostics(group)
+    remaining = [Outcome(without_causes(outcome.section)) for outcome in group]
+    diagnostics = shared_diagnostics(remaining)
     yield error_block(diagnostics)
     yield from shipment_blocks([outcome.section for outcome in group], context)
     yield from changes_blocks(first, kind, *others)
@@ -302,7 +303,7 @@ def _section(
             yield approval_block(outcome, qualified=not is_one)
     elif not _action_explains_approvals(kind, context):
         yield approval_hint(group, approve_url(context))
-    yield from detail_blocks(*group, base_branch=_planned_base(report, context))
+    yield from detail_blocks(*remaining, base_branch=_planned_base(report, context))
     yield warning_block(diagnostics)
 
 

@@ -1,6 +1,14 @@
-"""The block that shows a failed deployment next to the last complete one, and how to roll back."""
+"""The blocks that show why a deployment failed, how to continue it, and how to roll back."""
 
-from nyl.engine.model.results import EnvironmentReport, Incident
+from collections.abc import Iterator
+from functools import partial
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.structs import replace
+from nyl.core.text import abridged
+from nyl.engine.model.results import EnvironmentReport, Facts, Incident
+from nyl.report.facts import commit_title
 from nyl.report.incidents import (
     follow_up,
     missing_deployment,
@@ -14,31 +22,73 @@ from nyl.report.incidents import (
 )
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
 from nyl.report.markdown.escape import code, fence, prose
-from nyl.report.markdown.problems import linked_prose
+from nyl.report.markdown.problems import diagnostic_text, linked_prose
+from nyl.report.markdown.variants import shortened
 from nyl.report.markdown.workflow_hints import rollback_workflows
 
+_CAUSES = (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.ATTESTATION_FAILED)
+_LONGEST_TITLE = 120
+_MAX_CAUSES = 3
+_LONGEST_OUTPUT = 1_500
+"""In characters. Further failures and longer output stay below the table, so that the rollback remains in view."""
 
-def incident_block(section: EnvironmentReport, context: MarkdownContext) -> Block | None:
-    """Return the attempted and the last complete commit with the rollback, or None if the deployment did not fail."""
+
+def incident_blocks(section: EnvironmentReport, facts: Facts | None, context: MarkdownContext) -> Iterator[Block]:
+    """Yield a failed deployment's commits, its causes with their fixes, and its rollback."""
     incident = section.incident
     if incident is None:
-        return None
-    paragraphs = [f"**The deployment to {code(section.environment)} failed.**", _commits(incident)]
+        return
+    heading = f"**The deployment to {code(section.environment)} failed.**"
+    yield Block.title(Rank.ERRORS, joined([heading, _commits(incident, facts)]), Part.ORIGIN)
+    for cause in _causes(section):
+        yield Block(Rank.LEAVING_DETAILS, partial(_cause_text, section, cause), Part.MESSAGES)
+    paragraphs = [prose(secrets_advice(incident))]
     if incident.rollback:
-        paragraphs += map(linked_prose, rotation_advice(section))
-    paragraphs.append(prose(secrets_advice(incident)))
-    if incident.rollback:
-        paragraphs += _rollback(section, incident, context)
-    return Block.title(Rank.ERRORS, joined(paragraphs), Part.ORIGIN)
+        rotations = map(linked_prose, rotation_advice(section))
+        paragraphs = [*rotations, *paragraphs, *_rollback(section, incident, context)]
+    if any(paragraphs):
+        yield Block.title(Rank.ERRORS, joined(paragraphs), Part.ORIGIN)
 
 
-def _commits(incident: Incident) -> str:
+def without_causes(section: EnvironmentReport) -> EnvironmentReport:
+    """Remove the diagnostics and the error output that `incident_blocks` shows in full."""
+    causes = _causes(section)
+    failed = {cause.unit for cause in causes}
+    units = []
+    for unit in section.units:
+        is_shown = unit.unit in failed and len(unit.tool_error) <= _LONGEST_OUTPUT
+        units.append(replace(unit, tool_error="") if is_shown else unit)
+    diagnostics = tuple(each for each in section.diagnostics if each not in causes)
+    return replace(section, units=tuple(units), diagnostics=diagnostics)
+
+
+def _causes(section: EnvironmentReport) -> list[Diagnostic]:
+    if section.incident is None:
+        return []
+    return [each for each in section.diagnostics if each.code in _CAUSES][:_MAX_CAUSES]
+
+
+def _cause_text(section: EnvironmentReport, cause: Diagnostic) -> str:
+    paragraphs = [diagnostic_text(cause)]
+    for unit in section.units:
+        if unit.unit == cause.unit and unit.tool_error:
+            paragraphs.append(fence(shortened(unit.tool_error, _LONGEST_OUTPUT)))
+    return joined([*paragraphs, f"Fix: {linked_prose(cause.fix)}"])
+
+
+def _commits(incident: Incident, facts: Facts | None) -> str:
     deployment = incident.last_complete
     if deployment is None:
         last_complete = missing_deployment(incident)
     else:
-        last_complete = f"{code(deployment.source_commit[:12])}, deployed at {code(deployment.at.iso_seconds())}"
-    return f"- Attempted: {code(incident.attempted[:12])}\n- Last complete: {last_complete}"
+        last_complete = f"{_commit(deployment.source_commit, facts)}, deployed at {code(deployment.at.iso_seconds())}"
+    return f"- Attempted: {_commit(incident.attempted, facts)}\n- Last complete: {last_complete}"
+
+
+def _commit(commit: str, facts: Facts | None) -> str:
+    # As code, a subject can neither format the report nor mention anyone.
+    title = code(abridged(commit_title(commit, facts), _LONGEST_TITLE))
+    return f"{code(commit[:12])} {title}".strip()
 
 
 def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownContext) -> list[str]:

@@ -37,7 +37,7 @@ def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     opening = f"> [!WARNING]\n> **{counted(len(errors), 'error')}**\n>"
     items = [f"\n> {_item(error)}" for error in errors]
     # The short form has only the codes and subjects.
-    heads = [f"\n> {_head(error)}" for error in errors]
+    heads = [f"\n> - {_head(error)}" for error in errors]
     return Block(
         Rank.ERRORS,
         render=lambda: opening + "".join(items),
@@ -146,21 +146,26 @@ def _with_severity(diagnostics: Iterable[Diagnostic], severity: Severity) -> lis
     return [diagnostic for diagnostic in dict.fromkeys(diagnostics) if diagnostic.severity is severity]
 
 
-def _item(diagnostic: Diagnostic) -> str:
+def diagnostic_text(diagnostic: Diagnostic) -> str:
+    """Return a diagnostic's code, subject and message."""
     message = reworded(diagnostic.message)
     location = diagnostic.location
     if location is not None:
         is_mentioned = diagnostic.subject == str(location) or location.file in message
         if not is_mentioned:
             message = f"{location}: {message}"
-    item = f"{_head(diagnostic)}: {_limited_prose(message)}"
+    return f"{_head(diagnostic)}: {_limited_prose(message)}"
+
+
+def _item(diagnostic: Diagnostic) -> str:
+    item = f"- {diagnostic_text(diagnostic)}"
     if diagnostic.fix:
         item += f"<br>Fix: {linked_prose(diagnostic.fix)}"
     return item
 
 
 def _head(diagnostic: Diagnostic) -> str:
-    head = f"- **{diagnostic.code.value}**"
+    head = f"**{diagnostic.code.value}**"
     if subject := diagnostic.subject or diagnostic.environment:
         head += f" {code(subject)}"
     return head

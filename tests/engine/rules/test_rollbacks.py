@@ -1,15 +1,10 @@
 """The commands that restore the last complete deployment."""
 
-import pytest
-
 from nyl.core.clock import Instant
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Deployment, Incident
 from nyl.engine.rules.deployment import is_deployed
-from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback, with_rollback_commit
+from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback
 from nyl.project.resources import Environment, EnvironmentSource
 from tests.engine.builders import environment
 from tests.engine.promotion.records import promoted
@@ -97,20 +92,6 @@ def test_the_review_plans_the_whole_rollback_or_nothing(arguments, path, expecte
 def test_two_promotions_cannot_be_reviewed() -> None:
     target = RollbackTarget(DEPLOYMENT, frozenset(), {"p": V1, "q": replace(V1, path="q")})
     assert with_rollback(Incident("v2"), target, prod("p"), {"p": V2, "q": V2}, ()).review is None
-
-
-@pytest.mark.parametrize(
-    ("advice", "expected"),
-    [
-        (command("promote", path="p", revision="<commit>"), PROMOTE_V1),
-        (command("promote", path="q", revision="<commit>"), "nyl promote q --revision <commit>"),
-        (command("promote", path="p"), "nyl promote p"),
-        (command("plan", "prod", revision="<commit>"), "nyl plan -e prod --revision <commit>"),
-    ],
-)
-def test_the_rollback_replaces_only_the_placeholder_of_its_path(advice, expected) -> None:
-    diagnostic = Diagnostic(Code.SOURCE_SUPERSEDED, "It failed.", Sentence(advice))
-    assert with_rollback_commit(diagnostic, incident("v2", V1, V2, path="p")).fix == f"`{expected}`"
 
 
 def test_a_unit_with_a_failed_test_is_not_deployed() -> None:
