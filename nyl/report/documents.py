@@ -222,6 +222,7 @@ def _unit(unit: UnitReport) -> Document:
     return {"kind": unit.kind, **_verdict(unit), "detail": unit.detail} | _without_none(
         {
             "cause": unit.cause,
+            "suspect": (unit.stop is not None and unit.stop.is_suspect) or None,
             "movedFrom": unit.moved_from,
             "executionKey": unit.execution_key,
             "outputs": unit.outputs,

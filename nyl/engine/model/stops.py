@@ -112,6 +112,8 @@ class Stop(Struct, frozen=True):
     """Whether a failed or uncertain unit has the inputs of its last success again."""
     excluded_by: str = ""
     """For a unit that is held without a hold, the setting in its files that excludes it."""
+    is_suspect: bool = False
+    """For a plan that awaits approval, whether a hold could only keep a broken version."""
 
     @property
     def needs_consent(self) -> bool:

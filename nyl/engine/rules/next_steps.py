@@ -57,13 +57,12 @@ def execution_step(environment: str, unit: str, stop: Stop, shown_digest: str | 
         run = run.with_options(unit=unit)
     plan = command("plan", environment, unit=unit, reapply=grant.reapply)
     approval = _reviewed(approving(run, unit, grant, shown_digest), plan, grant, is_shown=shown_digest is not None)
-    if stop.cause is not Cause.NO_DESTROY:
+    if stop.cause is not Cause.NO_DESTROY or stop.is_suspect:
         return approval
     # The unit blocks its consumers, so without the hold, only the deletion would end an outage.
     hold = command("hold", environment, unit=unit, reason=ROLLBACK_REASON)
-    return Sentence(
-        "to leave the unit as it is and deploy the rest, run ", hold, " and ", run, "; otherwise ", approval
-    )
+    offer = f"if {unit} works, keep the deployed version and deploy the rest: run "
+    return Sentence(offer, hold, " and ", run, "; otherwise ", approval)
 
 
 def routine_advice(unit: UnitReport) -> str:

@@ -25,6 +25,7 @@ from nyl.engine.execution.records import (
     with_secret_ranges,
 )
 from nyl.engine.execution.recreations import recreation_warnings
+from nyl.engine.execution.suspects import with_suspects
 from nyl.engine.execution.unit_reports import (
     RunEnd,
     condition_warnings,
@@ -98,7 +99,8 @@ class Conclusion(Struct, frozen=True, dict=True):
         reports = {name: self._deleted.get(name) or self._verdict(name) for name in order}
         for old, new in self.ledger.renames.items():
             reports[new] = replace(reports[new], moved_from=old)
-        return tuple(reports[name] for name in unit_order(self.outcome.dispatched, order))
+        rows = (reports[name] for name in unit_order(self.outcome.dispatched, order))
+        return with_suspects(rows, self.prepared, self.ledger)
 
     @property
     def readable(self) -> frozenset[str]:

@@ -51,17 +51,17 @@ def result_steps(
         paragraphs.append(f"Review the plans. To apply them, run {linked_prose(workflow_for(approval, context))}.")
     if any(unit.digest is None for unit in waiting):
         paragraphs.append(f"To plan the units that have no digest yet, run {again}.")
-    if destroying := [unit.name for unit in waiting if _would_destroy(section["units"][unit.name])]:
+    if destroying := [unit.name for unit in waiting if _can_be_held(section["units"][unit.name])]:
         holds = (command("hold", environment, unit=unit, reason=ROLLBACK_REASON) for unit in destroying)
         steps = [linked_prose(workflow_for(hold, context)) for hold in holds]
         paragraphs.append(
             f"To keep the resources and deploy the rest, run {', then '.join([*steps, again])}. "
-            "Resume the held units once you have merged a fix."
+            "A held unit keeps its deployed version, so hold only units that work. Resume them after you merge a fix."
         )
     return joined(paragraphs)
 
 
-def _would_destroy(unit: Mapping[str, Any]) -> bool:
-    """Such a unit blocks its consumers. A pending teardown blocks nothing, so it needs no hold."""
+def _can_be_held(unit: Mapping[str, Any]) -> bool:
+    """A destructive plan blocks the unit's consumers, unlike a pending teardown. A held suspect would stay broken."""
     is_stopped = unit["result"] == Result.AWAITING_APPROVAL and unit["cause"] in _DESTRUCTIVE_CAUSES
-    return is_stopped and "changeDigest" in unit
+    return is_stopped and "changeDigest" in unit and not unit.get("suspect")

@@ -149,6 +149,30 @@ def test_a_hold_finishes_the_rollback_and_keeps_an_added_resource(tmp_path, prom
     assert (shop.live("web"), shop.databases(), shop.rollback()) == (["v1"], before, [])
 
 
+def failing_apply(shop):
+    alarm = 'resource "terraform_data" "alarm" {\n  provisioner "local-exec" { command = "false" }\n}\n'
+    shop.write("stacks/a/main.tf", MODULE + alarm).release(exits=3)
+
+
+def failing_test_of_a_module(shop):
+    result = f"$(grep -q reports '{shop.tmp}/prod.tfstate' && echo fail || echo pass)"
+    check = f"""printf '{{"smoke": "%s"}}' {result} > $NYL_ATTESTATIONS"""
+    shop.write("nyl.toml", "[orchestration]\nfail_on_failed_attestation = true\n")
+    follows = [{"unit": "infra", "rerun": True}, "dns"]
+    shop.unit("smoke", script=check, dependsOn=follows, idempotent=True, attestations=[{"name": "smoke"}]).release()
+    shop.infra("orders", "reports").release(exits=3)
+
+
+@pytest.mark.parametrize("fail", [failing_apply, failing_test_of_a_module])
+def test_the_first_advice_restores_a_broken_module_instead_of_holding_it(shop, fail):
+    before = shop.databases()
+    fail(shop)
+    stopped = shop.roll_back()
+    (approval,) = advised(stopped, "infra")
+    shop.paste([approval])
+    assert (stopped.unit("infra", "prod")["suspect"], shop.databases(), shop.rollback()) == (True, before, [])
+
+
 def test_the_digest_finishes_a_rollback_whose_failed_unit_is_already_restored(shop):
     before = shop.databases()
     shop.infra("orders", "reports").script("dns", "bad").release(exits=3)
@@ -184,3 +208,28 @@ def test_runs_of_single_units_are_neither_undone_nor_completed(shop):
     shop.web("bad").release("--unit=web", exits=3)
     shop.roll_back()
     assert (shop.live("web", "dns"), shop.databases(), shop.rollback()) == (["v2", "v1"], before, [])
+
+
+def test_a_failed_migration_has_one_rollback_that_does_not_contradict_itself(tmp_path):
+    shop = deployed(tmp_path, promoted=True)
+    failing_migration(shop)
+    promote, recover, _ = shop.rollback()
+    for name in ("status", "reconcile"):
+        assert shop.nyl(name, "-e", "prod", exits=3).stderr.count(promote) == 1
+    assert not shop.paste([promote, recover]).codes
+
+
+@pytest.mark.parametrize("is_unprotected", [False, True])
+def test_a_commit_of_the_state_is_rejected_with_its_source_commit(world, is_unprotected):
+    world.environment(allowUnprotectedSource=is_unprotected).unit("web").initialise()
+    run = world.reconcile().environment("dev")
+    (error,) = world.reconcile("--source", run["desired"][:8], exits=1).diagnostics
+    assert error["fix"].startswith(f"use its source commit {run['source']}")
+
+
+def test_a_script_that_fails_in_both_versions_is_not_held(world):
+    world.environment().unit("web", script="exit 1", idempotent=True).initialise()
+    world.unit("web", script="exit 2", idempotent=True).commit()
+    world.reconcile(exits=3)
+    (failure,) = (each for each in world.reconcile("--source", "HEAD~", exits=3).diagnostics if each.get("unit"))
+    assert "nyl hold" not in failure["fix"]

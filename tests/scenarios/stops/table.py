@@ -302,7 +302,6 @@ ROWS = (
         command=f"{RECONCILE} --no-destroy",
         agreeing=(),
         unit="stack",
-        alternative=1,
         destroys=("terraform_data.disk",),
     ),
     Row(Cause.POLICY_WAIVER, checked_by("approval"), agreeing=(PLAN,)),
