@@ -77,7 +77,8 @@ def precautions(incident: Incident) -> list[str]:
     if names := enumerated(f"`{unit}`" for unit in incident.retried if unit not in incident.forward_only):
         sentences.append(f"Check what the failed run did, because these steps allow {names} to run again.")
     if names := enumerated(f"`{unit}`" for unit in incident.retried if unit in incident.forward_only):
-        sentences.append(f"The rollback skips the forward-only {names}, so check what the failed run changed.")
+        sentences.append(f"The rollback skips the forward-only {names}.")
+        sentences.append("Check what the failed run changed, because the next release may run it again.")
     return sentences
 
 

@@ -22,7 +22,7 @@ from nyl.report.incidents import (
 )
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
 from nyl.report.markdown.escape import code, fence, prose
-from nyl.report.markdown.problems import diagnostic_text, linked_prose
+from nyl.report.markdown.problems import diagnostic_item, linked_prose
 from nyl.report.markdown.variants import shortened
 from nyl.report.markdown.workflow_hints import rollback_workflows
 
@@ -69,11 +69,11 @@ def _causes(section: EnvironmentReport) -> list[Diagnostic]:
 
 
 def _cause_text(section: EnvironmentReport, cause: Diagnostic) -> str:
-    paragraphs = [diagnostic_text(cause)]
-    for unit in section.units:
-        if unit.unit == cause.unit and unit.tool_error:
-            paragraphs.append(fence(shortened(unit.tool_error, _LONGEST_OUTPUT)))
-    return joined([*paragraphs, f"Fix: {linked_prose(cause.fix)}"])
+    item = diagnostic_item(cause)
+    unit = next((each for each in section.units if each.unit == cause.unit), None)
+    if unit is None or not unit.tool_error:
+        return item
+    return joined([f"{code(unit.unit)} printed:", fence(shortened(unit.tool_error, _LONGEST_OUTPUT)), item])
 
 
 def _commits(incident: Incident, facts: Facts | None) -> str:

@@ -35,9 +35,9 @@ def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     if not errors:
         return None
     opening = f"> [!WARNING]\n> **{counted(len(errors), 'error')}**\n>"
-    items = [f"\n> {_item(error)}" for error in errors]
+    items = [f"\n> {diagnostic_item(error)}" for error in errors]
     # The short form has only the codes and subjects.
-    heads = [f"\n> - {_head(error)}" for error in errors]
+    heads = [f"\n> {_head(error)}" for error in errors]
     return Block(
         Rank.ERRORS,
         render=lambda: opening + "".join(items),
@@ -58,7 +58,7 @@ def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     for warning in warnings:
         # The environments of a new project share one warning, which names them all.
         environment = None if copies[warning.message] > 1 else warning.environment
-        bullet = f"\n> {_item(replace(warning, environment=environment))}"
+        bullet = f"\n> {diagnostic_item(replace(warning, environment=environment))}"
         if bullet not in bullets:
             bullets.append(bullet)
     level = "CAUTION" if any(map(is_removed_environment, warnings)) else "IMPORTANT"
@@ -79,7 +79,7 @@ def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     title = " and ".join(counted(count, severity.value) for severity, count in counts.items())
     # A failed attestation can be an error, and its cause is then still among the warnings.
     needs_action = any(diagnostic.code in _FAILURES for diagnostic in diagnostics)
-    text = folded(title, "\n".join(map(_item, warnings)), is_open=needs_action)
+    text = folded(title, "\n".join(map(diagnostic_item, warnings)), is_open=needs_action)
     return Block(Rank.WARNINGS, lambda: text, Part.WARNINGS, len(warnings))
 
 
@@ -146,26 +146,22 @@ def _with_severity(diagnostics: Iterable[Diagnostic], severity: Severity) -> lis
     return [diagnostic for diagnostic in dict.fromkeys(diagnostics) if diagnostic.severity is severity]
 
 
-def diagnostic_text(diagnostic: Diagnostic) -> str:
-    """Return a diagnostic's code, subject and message."""
+def diagnostic_item(diagnostic: Diagnostic) -> str:
+    """Return a list item with a diagnostic's code, subject, message and fix."""
     message = reworded(diagnostic.message)
     location = diagnostic.location
     if location is not None:
         is_mentioned = diagnostic.subject == str(location) or location.file in message
         if not is_mentioned:
             message = f"{location}: {message}"
-    return f"{_head(diagnostic)}: {_limited_prose(message)}"
-
-
-def _item(diagnostic: Diagnostic) -> str:
-    item = f"- {diagnostic_text(diagnostic)}"
+    item = f"{_head(diagnostic)}: {_limited_prose(message)}"
     if diagnostic.fix:
         item += f"<br>Fix: {linked_prose(diagnostic.fix)}"
     return item
 
 
 def _head(diagnostic: Diagnostic) -> str:
-    head = f"**{diagnostic.code.value}**"
+    head = f"- **{diagnostic.code.value}**"
     if subject := diagnostic.subject or diagnostic.environment:
         head += f" {code(subject)}"
     return head

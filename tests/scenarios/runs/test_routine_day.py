@@ -71,7 +71,7 @@ def test_a_rename_without_moved_from_shows_its_fix_once(world: World) -> None:
     world.nyl("status", "-e", "dev", f"--report=html:{world.tmp / 'page'}", exits=3)
     comment, page = ((world.tmp / name).read_text("utf-8") for name in ("comment", "page"))
     assert [text.count("movedFrom: db") for text in (piped, comment, page)] == [1, 1, 1]
-    assert "<summary>1 error and 3 warnings</summary>" in comment
+    assert "<summary>3 warnings</summary>" in comment
 
 
 def test_opening_and_closing_a_preview_show_no_warning(world: World) -> None:
