@@ -60,6 +60,10 @@ if TYPE_CHECKING:
 @click.option(
     "--reapply", is_flag=True, help="Run the units selected with --unit even if they are up to date. Requires --reason."
 )
+# Only the Action passes these three. See `JobLimits`.
+@click.option("--obey-pause", is_flag=True, hidden=True)
+@single_option("--resume-pause", hidden=True)
+@single_option("--planned-against", hidden=True)
 @reason_option
 @author_option
 @wait_lease_option
@@ -82,6 +86,9 @@ def command(
     view: "View",
     shown: tuple[Path, ...] = (),
     no_destroy: bool = False,
+    obey_pause: bool = False,
+    resume_pause: str | None = None,
+    planned_against: str | None = None,
 ) -> "Exit":
     """Run new and changed units in dependency order, and record the results.
 
@@ -96,7 +103,7 @@ def command(
     from nyl.cli.shared.output import emit
     from nyl.cli.shared.surroundings import surroundings
     from nyl.engine.commands.reconcile import reconcile
-    from nyl.engine.model.requests import ReconcileRequest
+    from nyl.engine.model.requests import JobLimits, ReconcileRequest
     from nyl.engine.model.results import Report, ReportKind
 
     request = ReconcileRequest(
@@ -115,6 +122,7 @@ def command(
         plan=plan,
         shown=shown,
         no_destroy=no_destroy,
+        job_limits=JobLimits(obey_pause, resume_pause, planned_against),
         local=works_locally(),
         repeats=is_repeated(surroundings()),
     )

@@ -73,6 +73,8 @@ class CommandLine:
     """Whether it is only a place to read a plan, as the summary of a workflow run is."""
     branch: str = ""
     """The release branch to start its workflow from, which may differ from the current run's branch."""
+    resumes: bool = False
+    """Whether it ends a pause, for which a workflow needs an approval."""
 
     @property
     def line(self) -> str:

@@ -125,6 +125,8 @@ class GeneratedWorkflows(Struct, frozen=True):
     operations: frozenset[str]
     release_branches: Mapping[str, frozenset[str]]
     """The branches that each workflow runs from, in addition to the default branch."""
+    ignores_pauses: bool = False
+    """Whether the workflows are from a release that deploys every merge, even after a rollback."""
 
 
 def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> GeneratedWorkflows:
@@ -134,6 +136,7 @@ def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> 
     inputs: dict[str, frozenset[str]] = {}
     branches: dict[str, frozenset[str]] = {}
     operations = frozenset[str]()
+    ignores_pauses = False
     for name in _GENERATED:
         with suppress(OSError):
             text = (folder / f"{name}.yml").read_text(encoding="utf-8", errors="replace")
@@ -141,9 +144,11 @@ def generated_workflows(context: ActionsContext, environ: Mapping[str, str]) -> 
             inputs[name] = frozenset(_INPUT.findall(text))
             listed = frozenset(branch.replace("''", "'") for branch in _RELEASE_BRANCH.findall(text))
             branches[name] = listed - {context.default_branch}
+            if name == "nyl-operate":
+                ignores_pauses = "on-pause:" not in text
             if name == "nyl-operate" and (options := _OPTIONS.search(text)):
                 operations = frozenset(re.findall(r"\w[\w-]*", options[1]))
-    return GeneratedWorkflows(pages, inputs, operations, branches)
+    return GeneratedWorkflows(pages, inputs, operations, branches, ignores_pauses)
 
 
 def configured_api_url(environ: Mapping[str, str], server_url: str | None) -> str:

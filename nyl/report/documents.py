@@ -169,6 +169,7 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
             {
                 "run": section.run,
                 "source": section.source,
+                "replaces": section.replaces,
                 "tree": section.tree,
                 "project": section.project,
                 "stateChanges": section.state_changes or None,
@@ -204,6 +205,14 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
         document["worktreeSource"] = dict(section.worktree_source)
     if section.incident is not None:
         document["incident"] = _incident(section.incident)
+    if (pause := section.pause) is not None:
+        document["pause"] = {
+            "run": pause.run,
+            "by": pause.by,
+            "at": pause.at.iso_seconds(),
+            "removedCommit": pause.removed_commit,
+            "restoredCommit": pause.restored_commit,
+        }
     return document
 
 

@@ -50,10 +50,12 @@ def follow_up(incident: Incident) -> str:
     return f"`--source` applies to one run, so before the next one, merge a fix or {safe_revert(incident)}."
 
 
-def next_merge_advice(incident: Incident) -> list[str]:
+def next_merge_advice(incident: Incident, *, pauses: bool) -> list[str]:
     """Return the sentences that follow a rollback with the operation `deploy`, or none for another rollback."""
     if not incident.rollback[-1].has("source"):
         return []
+    if pauses:
+        return [f"The rollback pauses automatic deployments until you approve a fix, or merge {safe_revert(incident)}."]
     return [NEXT_MERGE, f"Make that merge a fix or {safe_revert(incident)}."]
 
 

@@ -33,7 +33,7 @@ def follow(github, text, opening):
     for workflow, branch, inputs in STEP.findall(paragraph.replace("<text>", "rollback")):
         results.append(github.dispatch(workflow, branch or "main", **dict(re.findall(r"`(\w+): ([^`]+)`", inputs))))
     reports = "".join(step.summary for job in github.jobs[first_job:] for step in job.steps)
-    assert not re.search("nyl-approve|nyl-reconcile", reports), reports
+    assert not re.search("nyl-approve|nyl-reconcile", re.sub("merge a fix and then run .*", "", reports)), reports
     assert all(results[:-1]), reports
     return results[-1]
 
@@ -59,7 +59,7 @@ def start(world, *environments):
     return world.git("rev-parse", "HEAD")
 
 
-def test_the_comment_restores_a_reviewed_later_stage_until_the_next_merge(world, github):
+def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a_fix(world, github):
     github.reviewed = ("production",)
     start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
     world.reconcile("-e", "staging", "-e", "production")
@@ -71,9 +71,43 @@ def test_the_comment_restores_a_reviewed_later_stage_until_the_next_merge(world,
     assert follow(github, comment, "To roll back"), github.log
 
     assert (live(world), github.gates) == ("v1", ["production"])
-    assert all("The next merge deploys the branch again" in text for text in (comment, summary(github)))
+    assert "The rollback pauses automatic deployments" in comment
+    assert "was rolled back, and its automatic deployments are paused" in summary(github)
     release(world, "v2").commit(push=False)
     assert (github.merge(), live(world)) == (True, "v2"), github.log
+
+
+def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
+    good = start(release(world.environment("production"), "v1", idempotent=True), "production")
+    release(world, "v2", idempotent=True).commit()
+    world.reconcile("-e", "production")
+    world.reconcile("-e", "production", "--source", good)
+
+    release(world, "v3", idempotent=True)
+    assert (github.propose(), github.merge(), live(world)) == (True, False, "v1")
+    plan, *_, result = (comment.body for comment in github.api.comments)
+    assert all("production was rolled back from" in text for text in (plan, result))
+
+    assert github.dispatch("nyl-operate", operation="reapply", environment="production", unit="app", reason="Rotate")
+    assert live(world) == "v1"
+
+    assert STEP.findall(result) == [("nyl-approve", "", "`environment: production`")]
+    assert (github.dispatch("nyl-approve", environment="production"), live(world)) == (True, "v3"), github.log
+
+
+def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):
+    good = start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
+
+    def ship(version):
+        release(world, version).commit()
+        world.reconcile("-e", "staging")
+
+    ship("v2")
+    github.at_gate = lambda _: ship("v3")
+
+    assert (deploy(github, good, "staging"), (world.tmp / "live-staging").read_text()) == (False, "v3\n")
+    assert "Re-run all jobs" in summary(github)
+    assert any("`production`, **reject them**" in step.summary for step in github.jobs[-2].steps)
 
 
 def test_without_a_reviewer_a_manual_unit_and_a_teardown_wait_for_their_digests(world, github):

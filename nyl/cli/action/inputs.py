@@ -61,6 +61,27 @@ class CommentMode(StrEnum):
     """Like AUTO, but a plan without changes or warnings only updates an existing comment."""
 
 
+class OnPause(StrEnum):
+    """What a reconcile does if a rollback has paused its environment."""
+
+    WARN = "warn"
+    STOP = "stop"
+    RESUME = "resume"
+
+
+class PlannedPause(Struct, frozen=True):
+    """The pause that a plan showed, identified by its rollback's run."""
+
+    run: str
+
+
+class PlannedSection(Struct, frozen=True):
+    """The deployed commit and the pause in an environment's part of a plan file."""
+
+    replaces: str | None = None
+    pause: PlannedPause | None = None
+
+
 @dataclass(frozen=True)
 class ActionInputs:
     """A step's parsed inputs."""
@@ -107,6 +128,7 @@ class ActionInputs:
     """The `operation` input, such as `hold`."""
     unit: str = ""
     id: str = ""
+    on_pause: OnPause = OnPause.WARN
 
     @property
     def is_deploy(self) -> bool:
@@ -235,6 +257,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         operation_name=reader.text("operation-name"),
         unit=reader.verbatim("unit"),  # up to 0.5.0, the workflow's plan step puts it into `args` untrimmed
         id=reader.text("id"),
+        on_pause=reader.value("on-pause", OnPause, OnPause.WARN, _choices(OnPause)),
     )
     _check(inputs, reader.problems)
     if inputs.operation is Operation.PREVIEW:
@@ -277,6 +300,13 @@ def planned_units(inputs: ActionInputs, *, texts: bool = False) -> dict[str, dic
             for environment, section in sections.items()
             if not inputs.environments or environment in inputs.environments
         }
+
+
+def planned_section(inputs: ActionInputs) -> PlannedSection:
+    """Return the plan file's section for the step's only environment. Raises NYL-ACTION-INPUT."""
+    with reading_plan_file(inputs):
+        content, _ = read_report_file(Path(inputs.plan_file))
+        return msgspec.convert(json.loads(content)["environments"][inputs.environments[0]], PlannedSection)
 
 
 @contextmanager
@@ -383,11 +413,11 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("operation", inputs.operation_name, *with_form),
         ("unit", inputs.unit, *with_form),
         ("id", inputs.id, *with_form),
+        ("on-pause", inputs.on_pause is not OnPause.WARN, Operation.RECONCILE, *with_form),
     ):
         if value and operation not in supported:
             problems.add(_misplaced(name, operation, " and ".join(supported)))
-    if inputs.approve_plan and not inputs.plan_file:
-        problems.add(_invalid("The input approve-plan requires plan-file.", "set `plan-file` to a plan step's report"))
+    _check_plan_file(inputs, problems)
     if operation is Operation.WAIT and not inputs.wait_for_runs:
         problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
     selects_many = inputs.selectors or inputs.groups
@@ -405,6 +435,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("The input require-review", inputs.require_review),
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),
+        ("The input on-pause", inputs.on_pause is not OnPause.WARN),
     ):
         if applies and (len(inputs.environments) != 1 or selects_many):
             fix = "set the `environment` input to one name, and remove `selector` and `group`"
@@ -416,6 +447,16 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
     if len(inputs.comment_key) > LONGEST_KEY:
         message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
         problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
+
+
+def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
+    if inputs.plan_file:
+        return
+    fix = "set `plan-file` to a plan step's report"
+    if inputs.approve_plan:
+        problems.add(_invalid("The input approve-plan requires plan-file.", fix))
+    if inputs.on_pause is OnPause.RESUME:
+        problems.add(_invalid("The input `on-pause: resume` requires plan-file.", fix))
 
 
 def _check_preview(inputs: ActionInputs, problems: Problems) -> None:

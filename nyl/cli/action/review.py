@@ -45,7 +45,7 @@ def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> Acti
     wanted = {unit: change for unit, change in _destructions(planned) if unit not in shown}
     # With a plan file, a destruction that it does not list waits in any case.
     if wanted or not inputs.plan_file or any(map(is_manual, planned.values())):
-        if _has_reviewer(inputs, process):
+        if has_reviewer(inputs, process):
             write_out(f"A reviewer approved this run for {environment}.\n")
             return dataclasses.replace(inputs, is_reviewed=True)
         if inputs.is_deploy:
@@ -110,7 +110,8 @@ def _destructions(planned: _Planned) -> Iterator[tuple[str, Destruction]]:
             yield unit, Destruction(changes, names, inputs, targets, entry.get("kind", ""))
 
 
-def _has_reviewer(inputs: ActionInputs, process: Surroundings) -> bool:
+def has_reviewer(inputs: ActionInputs, process: Surroundings) -> bool:
+    """Return whether a person approved the run for the step's environment. A failed lookup only warns."""
     try:
         context = ActionsContext.from_environ(process.environ)
         if context is None:

@@ -212,6 +212,16 @@ def earlier_environments(
     return rules.earlier_environments(environment, project_stages(workspace.config.github.stages, staged, process))
 
 
+def later_environments(workspace: Workspace, environment: str, process: Surroundings) -> list[str]:
+    """Return the environments that this run's branch deploys after this one."""
+    branches = _release_branches(workspace)
+    staged = rules.deployed_by(_run_branch(branches, process), workspace.worktree.environments, branches)
+    if environment not in staged:
+        return []
+    stages = project_stages(workspace.config.github.stages, staged, process)
+    return [name for stage in stages for name in stage if environment in rules.earlier_environments(name, stages)]
+
+
 def checked_branch(workspace: Workspace, environment: str, process: Surroundings) -> str | None:
     """Return the run's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
     branches = _release_branches(workspace)

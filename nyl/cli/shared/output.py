@@ -295,6 +295,7 @@ def markdown_context(environ: Mapping[str, str]) -> "MarkdownContext":
         is_preview,
         _chosen_revisions(environ),
         f"{run.server_url}/{run.repository}",
+        workflows.ignores_pauses,
     )
 
 

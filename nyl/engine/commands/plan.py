@@ -269,6 +269,8 @@ class Planner(Struct, dict=True):
             assumes=self.assumed.command if self.assumed else None,
             redeploy=redeploy_command(prepared.environment, survey.snapshot),
             shipments=self._shipments(survey, units),
+            pause=survey.pausing.before.pause,
+            replaces=survey.pausing.before.commit if prepared.source.override else None,
         )
 
     def _declared_units(self, survey: Survey, only: frozenset[str] | None) -> tuple[UnitReport, ...]:

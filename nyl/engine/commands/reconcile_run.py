@@ -55,6 +55,7 @@ from nyl.engine.rules.teardown import Permissions, TeardownStatus
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.newer_tip import check_tip
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
+from nyl.engine.run.pauses import PauseChange, pause_change
 from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run
 from nyl.engine.run.survey import read_rotations, resolve_environment
@@ -102,16 +103,18 @@ class ReconcileRun(Run):
     ) -> None:
         workspace = invocation.workspace
         store = invocation.states.store(prepared.environment)
+        identity = commit_identity(workspace, invocation.author)
         transaction = Transaction(
             workspace,
             store,
             "reconcile",
-            commit_identity(workspace, invocation.author),
+            identity,
             request.wait_lease,
             prepared.source.commit,
             archive=_commits_to_archive(prepared),
             handover=handover,
             on_lease=on_lease,
+            chosen_by=identity.name if prepared.source.override else None,
         )
         recorded = RecordedUnits(workspace, prepared.name, store.access.repository)
         super().__init__(invocation, request, transaction, recorded)
@@ -126,6 +129,7 @@ class ReconcileRun(Run):
         self._fingerprints: dict[tuple[str, str], str] = {}
         """Kept from `idle_report`, so that `report` does not run the fingerprint commands again."""
         self._rotations: Rotations | None = None
+        self._pausing = PauseChange()
         self.verdicts: tuple[UnitReport, ...] = ()
         """The results of all units, including those that --unit hides."""
         self.readable: frozenset[str] = frozenset()
@@ -333,7 +337,16 @@ class ReconcileRun(Run):
         tip = check_tip(self._invocation, own, self._resolver, self._lifecycle, executor.slots, self._executable)
         if tip is not None:
             self._warnings += tip.warnings
+        self._check_pause()
         limit_work(own, self._resolver, self._lifecycle, tip, self._shown, no_destroy=self._request.no_destroy)
+
+    def _check_pause(self) -> None:
+        """Decide how the run changes the environment's pause. Raises NylError if its job must stop instead."""
+        prepared = self._prepared
+        resolver = self._resolver
+        author = self._transaction.identity.name
+        self._pausing = pause_change(self._workspace, prepared, resolver, self._lifecycle, self._executable, author)
+        self._pausing.check(prepared, self._request.job_limits, resolver.ledger.snapshot.promotion_sequence)
 
     def _bind_approvals(self) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""
@@ -436,6 +449,7 @@ class ReconcileRun(Run):
             local=self._request.local,
             failed_rollbacks=frozenset(filter(self._is_failed_rollback, self._outcome.ended)),
             limits=self._limits,
+            pausing=self._pausing,
             reapplies=self._request.reapply,
             fails_on_attestations=self._workspace.config.orchestration.fail_on_failed_attestation,
         )

@@ -25,6 +25,7 @@ from nyl.engine.prepare.states import environment_named, runner_name
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.removal.twins import record_twins
 from nyl.engine.resolution.dead_runs import interrupted_commit, load_ledger
+from nyl.engine.resolution.positions import read_position
 from nyl.engine.resolution.producers import ForeignProducers, dependencies_of
 from nyl.engine.rules.decision import without_sensitive_values
 from nyl.engine.rules.drift import outdated_observations
@@ -202,8 +203,10 @@ def _record(
     """Return the environment's record at an interrupted run's commit. Only a finished reconcile is settled."""
     name = ledger.snapshot.environment
     record = ledger.snapshot.environment_record
+    environment = environment_named(workspace, name)
     if record is None:
-        record = EnvironmentRecord(name, commit, (), environment_named(workspace, name).document)
+        record = EnvironmentRecord(name, commit, (), environment.document)
+    record = replace(record, override=read_position(workspace, environment, ledger.snapshot).override)
     if prepared is None:
         active = {unit for unit, document in ledger.recorded.items() if document.lifecycle is LifecycleState.ACTIVE}
         return replace(

@@ -27,11 +27,13 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
 from nyl.engine.resolution.dead_runs import importable_runs, interrupted_commit
+from nyl.engine.resolution.positions import read_position
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
+from nyl.engine.rules.pauses import keeping_rollback, pause_warning
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
@@ -133,6 +135,7 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
                 prepared = invocation.prepare_at(name, deployed)
                 notices = (_outdated(name, deployed),)
         survey, assumed = survey_recorded(invocation, prepared, snapshot)
+        pause = read_position(invocation.workspace, prepared.environment, snapshot).pause
     except NylError as error:
         return replace(EnvironmentReport.failed(name, error), is_new=isinstance(error, NotInitialized))
     fails = invocation.workspace.config.orchestration.fail_on_failed_attestation
@@ -141,8 +144,10 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     units = tuple(_with_assumption(unit) if unit.unit in assumed else unit for unit in report.units)
     if revision is None:
         with suppress(NylError):  # The comparison may fetch history, and a warning must not fail the command.
-            notices += tuple(survey.secret_warnings())
-    report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
+            notices += keeping_rollback(survey.secret_warnings(), name, pause)
+    if pause is not None:
+        notices += (pause_warning(name, pause),)
+    report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics), pause=pause)
     # The commands of a rollback would not apply to a past state.
     if revision is not None:
         return report

@@ -41,6 +41,7 @@ from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warn
 from nyl.engine.removal.teardowns import LifecycleWork, Teardowns, lifecycle_work
 from nyl.engine.removal.twins import moved_warning
 from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.resolution.positions import read_position
 from nyl.engine.resolution.source_checks import imported_record
 from nyl.engine.rules.approvals import COPIED_DIGESTS, Approvals, Approver, ApproverLookup, approvals_by_environment
 from nyl.engine.rules.holds import DeclaredKinds, hold_unrecorded_unit
@@ -65,6 +66,7 @@ from nyl.state.model.documents import (
     EnvironmentRecord,
     Hold,
     LifecycleState,
+    Override,
     TeardownRequested,
 )
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
@@ -129,6 +131,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     """The command that continues the teardown. A reconcile would forget its options, and do other work too."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
+    override: Override | None = None
+    """The environment's override once the interrupted runs are imported."""
 
     @cached_property
     def units(self) -> tuple[UnitReport, ...]:
@@ -192,7 +196,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
 
     def _environment_record(self) -> EnvironmentRecord | None:
         """Return the environment's record if it changes."""
-        imported = imported_record(self.ledger)
+        imported = imported_record(self.ledger, self.override)
         if any(document.unit.uid for document in self.ledger.recorded.values()):
             return imported
         record = imported or self.ledger.snapshot.environment_record
@@ -337,6 +341,7 @@ class TeardownRun(Run):
             requested=self._intent.requested,
             details=details,
             repeated=_repeated(self._request),
+            override=read_position(self._workspace, self._environment, self._ledger.snapshot).override,
             redeploy=redeploy_command(self._environment, self._ledger.snapshot),
         )
 

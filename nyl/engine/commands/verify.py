@@ -28,6 +28,7 @@ from nyl.engine.commands.verify_reports import (
     verify_summary,
     verify_withheld,
     why_unverified,
+    with_pause,
     with_recorded_checks,
 )
 from nyl.engine.execution.executor import open_executor
@@ -139,7 +140,7 @@ class _Verification:
                 landed, results = self._write(results)
             except NylError as error:
                 write_errors = error.about(environment=self._name).diagnostics
-        return EnvironmentReport(
+        report = EnvironmentReport(
             self._name,
             results.units,
             run=self._run,
@@ -152,6 +153,7 @@ class _Verification:
             attestations=results.attestations,
             redeploy=redeploy_command(self._workspace.worktree.environments[self._name], snapshot),
         )
+        return report if snapshot.pause is None else with_pause(report, snapshot.pause)
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
         reports = self._undeployed(snapshot)

@@ -14,16 +14,25 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import with_article
-from nyl.engine.model.results import Finding, UnitReport
+from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, observation_of
 from nyl.engine.rules.next_steps import execution_step
+from nyl.engine.rules.pauses import keeping_rollback, pause_warning, resume_step
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.attestations import AttestationResult, Attestations, Subject, declared_names, document_for
-from nyl.state.model.documents import DesiredUnit, LifecycleState, Observation, ObservationType, ObservedUnit, Receipt
+from nyl.state.model.documents import (
+    DesiredUnit,
+    LifecycleState,
+    Observation,
+    ObservationType,
+    ObservedUnit,
+    Pause,
+    Receipt,
+)
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
@@ -282,6 +291,17 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
         drifted.environment,
         unit,
     )
+
+
+def with_pause(section: EnvironmentReport, pause: Pause) -> EnvironmentReport:
+    """Add the alert of a paused environment, and make the repairs use its commit instead of undoing the rollback."""
+    name = section.environment
+    diagnostics = keeping_rollback(section.diagnostics, name, pause)
+    fix = resume_step(name)
+    if pause.current_commit is not None:
+        redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
+        fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)
+    return replace(section, diagnostics=(*diagnostics, pause_warning(name, pause, fix)), pause=pause)
 
 
 def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:

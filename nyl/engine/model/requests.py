@@ -139,6 +139,16 @@ class PlanRequest(Struct, frozen=True):
     """The tip of a pull request's base. An environment without a state then plans only the units that HEAD affects."""
 
 
+class JobLimits(Struct, frozen=True):
+    """The conditions under which the Action's reconcile may start."""
+
+    obeys_pause: bool = False
+    resumed: str | None = None
+    """The run of the rollback whose pause a person has agreed to end."""
+    planned_against: str | None = None
+    """The commit that was deployed when a chosen commit was planned."""
+
+
 class ReconcileRequest(Struct, frozen=True):
     """`nyl reconcile`. `author` defaults to the Git identity and `concurrency` to the project setting."""
 
@@ -165,6 +175,7 @@ class ReconcileRequest(Struct, frozen=True):
     """Plans that a person has seen. If there are any, the run destroys only what they show."""
     no_destroy: bool = False
     """Whether a Terraform plan that deletes or replaces a resource waits for its digest."""
+    job_limits: JobLimits = JobLimits()
 
 
 class TeardownRequest(Struct, frozen=True):

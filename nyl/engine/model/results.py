@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from nyl.git.history import CommitSummary
     from nyl.git.ranges import CommitRange
     from nyl.project.units import UnitAddress
+    from nyl.state.model.documents import Pause
 
 
 PRUNE = "preview-prune"
@@ -518,6 +519,10 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: the units that have no row, because there is no state and the pull request does not affect them."""
     shipments: tuple[Shipment, ...] = ()
     """plan, promote: the commits since the last run, and those of promoted values. Used only for text."""
+    pause: "Pause | None" = None
+    """Set if a rollback has paused the environment's automatic deployments."""
+    replaces: str | None = None
+    """plan --source: the commit that is deployed now."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

@@ -17,7 +17,7 @@ from nyl.engine.rules.ledger import Ledger, NamesInHistory, find_renames
 from nyl.engine.rules.takeover import sort_runs, take_over
 from nyl.git.config import Identity
 from nyl.git.updates import RefUpdate
-from nyl.state.model.coordination import LeaseState, RunState, is_foreign, predates
+from nyl.state.model.coordination import LeaseState, RunRecord, RunState, is_foreign, predates
 from nyl.state.model.documents import ConditionState, ObservedUnit
 from nyl.state.model.lease import (
     assess_lease,
@@ -104,16 +104,19 @@ def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
 
 
 def interrupted_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
-    """Return the source commit of the last dead reconcile, if it is more recent than the environment's record.
+    """Return the source commit of the last dead reconcile, if it is more recent than the environment's record."""
+    runs = interrupted_reconciles(snapshot, now)
+    return runs[-1].source_commit if runs else None
+
+
+def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRecord]:
+    """Return the dead reconciles that are more recent than the environment's record, oldest first.
 
     A runner that lost its lease can push results after later runs were recorded. Its commit is no longer deployed.
     """
     dead = importable_runs(snapshot, now)
-    for run in reversed(sort_runs(dead)):
-        record = dead[run].record
-        if record.operation == "reconcile" and record.read_observed == snapshot.observed_commit:
-            return record.source_commit
-    return None
+    records = (dead[run].record for run in sort_runs(dead))
+    return [run for run in records if run.operation == "reconcile" and run.read_observed == snapshot.observed_commit]
 
 
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:

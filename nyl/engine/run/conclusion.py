@@ -54,12 +54,14 @@ from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
+from nyl.engine.rules.pauses import pause_warning, resumed_warning
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
+from nyl.engine.run.pauses import PauseChange, is_deployed
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.transaction import RunDescription, headline, landed_section, summary, trailers
 from nyl.state.model.commit_message import INTERRUPTED_AT
-from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState
+from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Pause
 from nyl.state.model.lease import needs_import
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 
@@ -90,6 +92,7 @@ class Conclusion(Struct, frozen=True, dict=True):
     """Whether a current unit's failed attestation is an error."""
     warnings: tuple[Diagnostic, ...] = ()
     """Further warnings about the state in which the run leaves the units."""
+    pausing: PauseChange = PauseChange()
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
@@ -208,6 +211,12 @@ class Conclusion(Struct, frozen=True, dict=True):
         snapshot = self.ledger.snapshot
         if transition.desired or self.ledger.renames:
             return True
+        # A revert ends a pause without running a unit.
+        if self.pausing.ends_pause:
+            return True
+        # A rollback that changes nothing starts no pause.
+        if self.pausing.pause != snapshot.pause and not transition.empty:
+            return True
         # The record would otherwise still name the hotfix that the promoted commit has replaced.
         if self._applied_sequence is not None and restores_promoted_commit(self.prepared, snapshot):
             return True
@@ -216,7 +225,9 @@ class Conclusion(Struct, frozen=True, dict=True):
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
         snapshot = self.ledger.snapshot
-        diagnostics = with_invalid_tip_fix(self.facts.environment, (*self._diagnostics(), *extra))
+        pause = self.pausing.pause if landed.desired else self.pausing.before.pause
+        problems = (*self._diagnostics(), *extra, *self._pause_warnings(pause))
+        diagnostics = with_invalid_tip_fix(self.facts.environment, problems)
         return replace(
             landed_section(self.facts.environment, snapshot, landed),
             units=self.shown,
@@ -232,7 +243,17 @@ class Conclusion(Struct, frozen=True, dict=True):
             exit_hints=(Exit.WAITING,) if self._replaced else (),
             graph=self.prepared.graph,
             redeploy=redeploy_command(self.prepared.environment, snapshot),
+            pause=pause,
         )
+
+    def _pause_warnings(self, pause: Pause | None) -> list[Diagnostic]:
+        """Warn if the environment's own source replaces a rollback. `pause` is the one that remains."""
+        previous = self.pausing.before.pause
+        if previous is None or self.prepared.source.override is not None:
+            return []
+        if pause is not None:
+            return [pause_warning(self.facts.environment, pause)]
+        return [resumed_warning(self.facts.environment, previous)] if self.pausing.has_work else []
 
     def _diagnostics(self) -> list[Diagnostic]:
         """Return the run's warnings and errors, in the order in which they are shown."""
@@ -386,16 +407,7 @@ class Conclusion(Struct, frozen=True, dict=True):
         return self.resolutions[name].status is DecisionStatus.CURRENT
 
     def _is_deployed(self, name: str) -> bool:
-        """Return whether a unit needs no run. Unlike `_is_current`, this allows a hold and a skip by a rollback."""
-        resolution = self.resolutions[name]
-        observed = self.ledger.observed_of(name)
-        if resolution.status is DecisionStatus.CURRENT or resolution.is_skipped:
-            return True
-        if resolution.status is not DecisionStatus.HELD:
-            return False
-        if observed is None or observed.receipt is None:
-            return False
-        return observed.condition is None and observed.receipt.execution_key == resolution.key
+        return is_deployed(self.resolutions[name], self.ledger.observed_of(name))
 
     @property
     def _applied_sequence(self) -> int | None:
@@ -430,6 +442,7 @@ class Conclusion(Struct, frozen=True, dict=True):
             applied_promotion_sequence=self._applied_sequence or stored_sequence,
             undeployed_units=undeployed,
             former_units=self._former_units,
+            override=self.pausing.override,
         )
         return self._with_settled(record, now)
 

@@ -43,6 +43,7 @@ from nyl.engine.rules.teardown import Permissions
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.newer_tip import check_tip
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
+from nyl.engine.run.pauses import PauseChange, pause_change
 from nyl.engine.run.reviews import limit_work
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -63,6 +64,8 @@ class Survey(Struct, frozen=True):
     deletions: Deletions
     warnings: tuple[Diagnostic, ...] = ()
     rotations: "Rotations | None" = None
+    pausing: PauseChange = PauseChange()
+    """Set only for a plan."""
 
     @property
     def promotions(self) -> Promotions:
@@ -107,6 +110,7 @@ class Survey(Struct, frozen=True):
             RecordedKinds(workspace.recorded_driver),
             self.deletions,
             local=workspace.is_local,
+            pausing=self.pausing,
         )
         return not conclusion.transition(runner="", evaluated_at=workspace.clock.now()).empty
 
@@ -270,16 +274,20 @@ def finish_survey(
         rotations=rotations,
     )
     plan_warnings = []
+    pausing = PauseChange()
     if start.planning:
         plan_warnings = _limit_plan(invocation, start, resolver, lifecycle, only)
+        pausing = pause_change(invocation.workspace, prepared, resolver, lifecycle, only)
     ledger = resolver.ledger
     recorded = recorded_before(ledger, lifecycle.settlement)
     lifecycle.agenda(ledger).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     effect = partial(deletions.effect_of, lifecycle.kinds)
     leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
-    warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings)
-    return Survey(prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings, rotations)
+    warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings, *pausing.plan_warnings(prepared))
+    return Survey(
+        prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings, rotations, pausing
+    )
 
 
 def _limit_plan(

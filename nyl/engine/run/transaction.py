@@ -128,6 +128,8 @@ class Transaction(Struct, frozen=True):
     run: str = field(default_factory=new_id)
     handover: "Handover | None" = None
     on_lease: "LeaseHook | None" = None
+    chosen_by: str | None = None
+    """The person who selected the source commit with --source."""
 
     @property
     def request(self) -> "RunRequest":
@@ -160,6 +162,7 @@ class Transaction(Struct, frozen=True):
             handover=self.handover or Handover(),
             retry_timeout=retry_timeout,
             saved_runs=saved_runs,
+            chosen_by=self.chosen_by,
         )
 
     @property

@@ -160,6 +160,8 @@ class MarkdownContext(Struct, frozen=True):
     chosen_revisions: Mapping[str, str] = {}
     """In the operation `deploy`, the environment and its revision."""
     repository_url: str = ""
+    ignores_pauses: bool = False
+    """Whether the workflows are from a release that deploys every merge, even after a rollback."""
 
     @property
     def in_workflow(self) -> bool:

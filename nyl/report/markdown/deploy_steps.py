@@ -3,8 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import ROLLBACK_REASON
@@ -18,13 +20,23 @@ from nyl.report.markdown.workflow_hints import workflow_for
 _DESTRUCTIVE_CAUSES = (Cause.UNSEEN, Cause.OUTSIDE_PLAN, Cause.DESTRUCTIVE)
 
 
-def duration_note(*, is_promoted: bool) -> str:
+def duration_note(environment: str, section: Mapping[str, Any], context: MarkdownContext, *, is_promoted: bool) -> str:
     """Return the sentences that explain what replaces the chosen commit."""
     if not is_promoted:
-        return NEXT_MERGE
+        return _next_merge_note(environment, section, context)
     return (
         "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. The "
         "environment's next reconcile deploys its promoted commit again. For a lasting rollback, use `nyl-promote`."
+    )
+
+
+def later_stages_note(later: Sequence[str]) -> str:
+    """Return the advice for the environments that a rolled-back release may still reach, or ''."""
+    if not later:
+        return ""
+    return (
+        f"A rollback does not stop later stages. If the release that is rolled back still has waiting jobs for "
+        f"{enumerated(map(code, later))}, **reject them**."
     )
 
 
@@ -59,6 +71,22 @@ def result_steps(
             "A held unit keeps its deployed version, so hold only units that work. Resume them after you merge a fix."
         )
     return joined(paragraphs)
+
+
+def _next_merge_note(environment: str, section: Mapping[str, Any], context: MarkdownContext) -> str:
+    if context.ignores_pauses:
+        return NEXT_MERGE
+    # A plan or an unfinished run must not advise the workflow that deploys the branch.
+    is_finished = "run" in section and section["exit"] == Exit.OK
+    if not is_finished:
+        return "A rollback pauses automatic deployments. Any other commit stays until the next merge is deployed."
+    if "pause" not in section:
+        return NEXT_MERGE
+    resume = linked_prose(workflow_for(replace(command("reconcile", environment), resumes=True), context))
+    return (
+        f"**{code(environment)} was rolled back, and its automatic deployments are paused.** "
+        f"To resume them, merge a revert, or merge a fix and then run {resume}."
+    )
 
 
 def _can_be_held(unit: Mapping[str, Any]) -> bool:

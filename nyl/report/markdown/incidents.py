@@ -96,7 +96,7 @@ def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownC
     workflows = rollback_workflows(section, incident, context)
     if workflows:
         steps = ", then ".join(map(linked_prose, workflows))
-        advice = (*precautions(incident), *next_merge_advice(incident))
+        advice = (*precautions(incident), *next_merge_advice(incident, pauses=not context.ignores_pauses))
         return [" ".join([f"To roll back, run {steps}.", *map(prose, advice)])]
     review = prose(review_advice(incident))
     script = fence(rollback_script(incident.rollback), "sh")

@@ -17,7 +17,15 @@ from nyl.report.markdown.workflow_hints import Workflow
 from nyl.report.promotions import Record, Table, evidence_table, promotion_diff, promotion_facts, status_table
 from nyl.report.reasons import displayed_severity, is_removed_environment, merged_warnings, reworded
 
-_ALERTS = frozenset({Code.ENVIRONMENT_UNKNOWN, Code.STATE_MISSING, Code.ROOT_UNPLANNED})
+_ALERTS = frozenset(
+    {
+        Code.ENVIRONMENT_UNKNOWN,
+        Code.STATE_MISSING,
+        Code.ROOT_UNPLANNED,
+        Code.ENVIRONMENT_PAUSED,
+        Code.ENVIRONMENT_RESUMED,
+    }
+)
 _SHOWN_SEPARATELY = _ALERTS | {Code.PLAN_UNITS_LEAVING}
 """Warnings that have a dedicated block."""
 _LONGEST = 2_000
@@ -49,7 +57,7 @@ def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
 
 
 def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
-    """Return an alert for removed environments, new ones that have no state, and unplanned roots, if any."""
+    """Return an alert for removed or paused environments, new ones that have no state, and unplanned roots."""
     warnings = [each for each in _with_severity(diagnostics, Severity.WARNING) if each.code in _ALERTS]
     if not warnings:
         return None

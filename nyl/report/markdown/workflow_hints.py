@@ -12,6 +12,7 @@ from nyl.core.sentences import REASON, UNSET_VARIABLES, CommandLine, Phrase, Sen
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident, Report, ReportKind, UnitReport
+from nyl.engine.rules.pauses import IS_PAUSED
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
@@ -119,11 +120,14 @@ class _Hints:
     branch: str
     """The branch whose workflows deploy the environments."""
     is_teardown: bool
+    paused_commit: str | None = None
+    """The commit at which the section's environment is paused."""
 
     def section(self, section: EnvironmentReport) -> EnvironmentReport:
         units = tuple(map(self._unit, section.units))
         promotions = tuple(replace(path, command=self._text(path.command)) for path in section.promotions)
-        diagnostics = tuple(map(self.diagnostic, section.diagnostics))
+        hints = replace(self, paused_commit=section.pause.current_commit if section.pause else None)
+        diagnostics = tuple(map(hints.diagnostic, section.diagnostics))
         return replace(section, units=units, promotions=promotions, diagnostics=diagnostics)
 
     def diagnostic(self, diagnostic: Diagnostic) -> Diagnostic:
@@ -136,6 +140,8 @@ class _Hints:
         return map_parts(text, self._part)
 
     def _part(self, part: object) -> object:
+        if part == IS_PAUSED and self.context.ignores_pauses:
+            return "These workflows still deploy every merge. To pause them, run `nyl update github`."
         if isinstance(part, Phrase) and part.in_workflow is not None:
             return self._text(part.in_workflow)
         if self.context.is_preview_job and (text := self._in_preview_job(part)):
@@ -174,6 +180,10 @@ class _Hints:
         options = {option for option, _ in line.options} - {"no-destroy"}
         if line.name == "promote":
             return self._promote(line)
+        if line.resumes and approve_url(self.context):
+            return self._approve(line)
+        if self.paused_commit and line.values("source") in ([self.paused_commit], [self.paused_commit[:12]]):
+            return self._at_paused_commit(line, options - {"source"})
         # `nyl-reconcile` and `nyl-approve` would replace the chosen commit with the branch's tip.
         if line.name in _DEPLOYING and self.context.chosen_revisions:
             return self._deploy_revision(line, options - {"source"})
@@ -191,6 +201,17 @@ class _Hints:
         if len(line.values("unit")) > 1:
             return None
         return self._operate(line, operation)
+
+    def _at_paused_commit(self, line: CommandLine, options: set[str]) -> str | None:
+        if line.name == "reconcile" and line.has("reapply"):
+            # Only workflows that obey a pause reapply from its commit.
+            return None if self.context.ignores_pauses else self._operate(line, "reapply")
+        if self.context.chosen_revisions:
+            return self._deploy_revision(line, options)
+        if line.is_for_review:
+            return None
+        context = replace(self.context, chosen_revisions={line.environment: line.values("source")[0]})
+        return replace(self, context=context)._deploy_revision(line, options)
 
     def _summary(self, environment: str) -> str | None:
         # The `nyl-promote` of earlier releases, which lacks the input `skip-plan`, shows no plans.

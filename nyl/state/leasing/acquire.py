@@ -77,6 +77,8 @@ class RunRequest(Struct, frozen=True):
     """How long the holder retries its pushes during an outage."""
     saved_runs: SavedRuns | None = None
     """Where the holder saves its results if it cannot push them."""
+    chosen_by: str | None = None
+    """The person who selected the source commit with --source."""
 
     def first_lease(self, environment: str, now: Instant, taken_over: tuple[Break, ...]) -> Lease:
         """Return the initial lease."""
@@ -103,6 +105,7 @@ class RunRequest(Struct, frozen=True):
             source_commit=self.source_commit,
             started_at=now,
             deadline=now + self.term,
+            chosen_by=self.chosen_by,
         )
 
 

@@ -89,6 +89,8 @@ class RunRecord(Document, frozen=True):
     extra: Data = {}
     local: bool = False
     """Whether it was a --local run, published after the remote state had changed."""
+    chosen_by: str | None = None
+    """The person who selected the source commit with --source."""
 
 
 class Checkpoint(Struct, frozen=True):

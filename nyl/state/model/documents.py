@@ -412,6 +412,30 @@ class FormerUnit(Document, frozen=True):
         return (self.unit.name, *reversed(self.former_names))
 
 
+class Pause(Document, frozen=True):
+    """The rollback that paused an environment's automatic deployments. Its `run` identifies the pause."""
+
+    run: str
+    by: str
+    at: Instant
+    removed_commit: str
+    restored_commit: str
+    current_commit: str | None = None
+    """The restored commit or a later hotfix. None if only some units were deployed from it."""
+    promotion_sequence: int = 0
+    """The newest promotion at the time of the rollback."""
+    extra: Data = {}
+
+
+class Override(Document, frozen=True):
+    """The record that --source has replaced the last ordinary deployment, which was at `ordinary_commit`."""
+
+    source_commit: str
+    ordinary_commit: str | None = None
+    pause: Pause | None = None
+    extra: Data = {}
+
+
 class EnvironmentRecord(Document, frozen=True):
     """The environment as the last transition resolved it: desired/environment.yaml."""
 
@@ -428,6 +452,8 @@ class EnvironmentRecord(Document, frozen=True):
     undeployed_units: tuple[str, ...] | None = None
     """The units that have yet to run for that promotion. None if there is none, or an earlier release applied it."""
     former_units: tuple[FormerUnit, ...] = ()
+    override: Override | None = None
+    """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.override` instead."""
 
 
 class PreviewRecord(Document, frozen=True):

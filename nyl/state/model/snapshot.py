@@ -23,6 +23,8 @@ from nyl.state.model.documents import (
     Observation,
     ObservationType,
     ObservedUnit,
+    Override,
+    Pause,
     Producer,
     Provenance,
     Settled,
@@ -81,6 +83,24 @@ class StateSnapshot(Struct, frozen=True):
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
         return record.settled if record.settled.receipts == receipts_digest(self.observed, record.ownership) else None
+
+    @property
+    def override(self) -> Override | None:
+        """The environment's `override` field, unless an earlier nyl version has deployed another commit since."""
+        record = self.environment_record
+        if record is None or record.override is None or record.override.source_commit != record.source_commit:
+            return None
+        return record.override
+
+    @property
+    def pause(self) -> Pause | None:
+        """The recorded pause of automatic deployments, if any."""
+        return self.override.pause if self.override else None
+
+    @property
+    def promotion_sequence(self) -> int:
+        """The sequence number of the newest promotion, or 0."""
+        return max((record.sequence for record in self.promotions.values()), default=0)
 
 
 class LocalRun(Struct, frozen=True):

@@ -283,7 +283,7 @@ _RULES: dict[type, _Rules] = {
     Lease: _Rules(read=_read_lease),
     RunRecord: _Rules(
         "environment run operation runner state sourceCommit startedAt deadline executing readObserved after "
-        "approvals location breaks local"
+        "approvals location breaks local chosenBy"
     ),
     # A checkpoint is stored as an ObservedUnit with additional fields. Its artifacts are separate files.
     Checkpoint: _Rules(

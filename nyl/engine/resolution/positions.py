@@ -1,0 +1,58 @@
+"""Read an environment's deployed commit and pause, and the ancestry that `engine/rules/pauses.py` needs."""
+
+from msgspec import Struct
+
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.dead_runs import interrupted_reconciles
+from nyl.engine.rules.pauses import Move, Position, override_after
+from nyl.git.history import is_known_ancestor, precedes
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.snapshot import StateSnapshot
+
+
+class SourceAncestry(Struct, frozen=True):
+    """Compares source commits. A shallow clone fetches their history, which can raise NYL-REMOTE-UNAVAILABLE."""
+
+    workspace: Workspace
+    source: EnvironmentSource
+
+    def is_older(self, commit: str, other: str) -> bool:
+        """Return whether `commit` is an ancestor of a different commit. A commit that no longer exists has none."""
+        repository = self.workspace.repository
+        if commit == other or is_known_ancestor(repository, other, commit):
+            return False
+        return bool(precedes(repository, SourceRemote(self.workspace).refs, commit, other, ()))
+
+    def is_merged(self, commit: str) -> bool:
+        """Return whether the branch that the environment follows contains a commit."""
+        if self.source.commit or self.source.promotion_path:
+            return False
+        remote = SourceRemote(self.workspace)
+        if self.source.revision:
+            tips = remote.revision_tips(self.source.revision)
+        else:
+            tips = remote.current_tips(remote.default_pattern)
+        return any(commit == tip or self.is_older(commit, tip) for tip in tips)
+
+
+def read_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> Position:
+    """Return the recorded position, advanced by any interrupted runs, such as a cancelled rollback."""
+    # A preview's commit is always chosen, and no merge deploys it.
+    if environment.is_preview:
+        return Position()
+    record = snapshot.environment_record
+    position = Position(record.source_commit if record else None, snapshot.override)
+    ancestry = SourceAncestry(workspace, environment.source)
+    for run in interrupted_reconciles(snapshot, workspace.clock.now()):
+        move = Move(
+            run.source_commit,
+            run.run,
+            run.chosen_by or "",
+            run.started_at,
+            is_chosen=run.chosen_by is not None,
+            is_partial=True,
+            promotion_sequence=snapshot.promotion_sequence,
+        )
+        position = Position(move.commit, override_after(position, move, ancestry))
+    return position

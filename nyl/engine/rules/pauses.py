@@ -1,0 +1,179 @@
+"""Pause an environment's automatic deployments after a rollback.
+
+Suppose that a merge deploys v2, and a person returns to v1 with `--source`. The branch still contains v2, so any merge
+would deploy it again. The environment's record therefore stores a pause, and jobs stop until a person ends it.
+"""
+
+from collections.abc import Iterable
+from typing import Protocol
+
+from msgspec import Struct
+
+from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.state.model.documents import Override, Pause
+
+IS_PAUSED = Phrase("Automatic deployments are paused.")
+"""A report replaces this sentence if the repository's workflows ignore a pause."""
+
+
+class Ancestry(Protocol):
+    """Facts about source commits. Reading one may fetch."""
+
+    def is_older(self, commit: str, other: str) -> bool:
+        """Return whether `commit` is an ancestor of a different commit."""
+
+    def is_merged(self, commit: str) -> bool:
+        """Return whether the branch that the environment follows contains a commit."""
+
+
+class Position(Struct, frozen=True):
+    """An environment's deployed commit, and the override that is in effect."""
+
+    commit: str | None = None
+    override: Override | None = None
+
+    @property
+    def pause(self) -> Pause | None:
+        """The environment's pause, if any."""
+        return self.override.pause if self.override else None
+
+
+class Move(Struct, frozen=True):
+    """A reconcile of `commit`."""
+
+    commit: str
+    run: str
+    by: str
+    at: Instant
+    is_chosen: bool = False
+    """Whether --source selected the commit."""
+    is_pinned: bool = False
+    """Whether a pin or a promotion selected it. Either can go back on purpose."""
+    is_partial: bool = False
+    """Whether the run leaves out units that have changes, as --unit can."""
+    promotion_sequence: int = 0
+
+
+def override_after(before: Position, move: Move, ancestry: Ancestry) -> Override | None:
+    """Return the override that a reconcile records. An ordinary run reads `ancestry` only during a pause."""
+    pause = before.pause
+    if pause is not None and not _ends(pause, move, ancestry):
+        return Override(move.commit, pause.removed_commit, _continued(pause, move, ancestry))
+    if not move.is_chosen:
+        return None
+    ordinary = _last_ordinary_commit(before, ancestry)
+    if pause is None and ordinary is not None and ancestry.is_older(move.commit, ordinary):
+        return Override(move.commit, ordinary, _started(ordinary, move))
+    return Override(move.commit, ordinary)
+
+
+def stops_job(pause: Pause, *, has_work: bool, resumed: str | None, promotion_sequence: int) -> bool:
+    """Return whether a pause stops an automatic deployment. `resumed` is the rollback that its approver was shown."""
+    is_approved = resumed == pause.run
+    is_new_promotion = promotion_sequence > pause.promotion_sequence
+    return has_work and not (is_approved or is_new_promotion)
+
+
+def is_overtaken(commit: str, planned_against: str, deployed: str) -> bool:
+    """Return whether another commit was deployed after the plan for `commit`. Its own earlier attempt is not one."""
+    return deployed not in (planned_against, commit)
+
+
+def pause_warning(environment: str, pause: Pause, fix: str = "") -> Diagnostic:
+    """Build the alert of a paused environment. By default, its fix explains how to end the pause."""
+    message = Sentence(_rollback(environment, pause), " ", IS_PAUSED)
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix or resume_step(environment), Severity.WARNING, environment)
+
+
+def resumed_warning(environment: str, pause: Pause) -> Diagnostic:
+    """Build the warning of a run that ends a pause by deploying changes."""
+    again = command("reconcile", environment, source=pause.restored_commit[:12], no_destroy=True)
+    return Diagnostic(
+        Code.ENVIRONMENT_RESUMED,
+        f"{_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
+        Sentence("if this commit is still broken, roll back again", Phrase(f" with {again}", in_workflow="")),
+        Severity.WARNING,
+        environment,
+    )
+
+
+def paused_error(environment: str, pause: Pause) -> NylError:
+    """Build the error of a job that a pause stops."""
+    message = f"{_rollback(environment, pause)} Automatic deployments are paused, so this run made no changes."
+    return NylError(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=environment)
+
+
+def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
+    """Build the error of a chosen commit that would replace a deployment which its plan did not show."""
+    return NylError(
+        Code.SOURCE_SUPERSEDED,
+        f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
+        "deployed since. This run made no changes.",
+        "if you still want to replace that commit, choose `Re-run all jobs` and review the new plan",
+        environment=environment,
+    )
+
+
+def resume_step(environment: str, *, is_plan: bool = False) -> str:
+    """Return how to end a pause."""
+    reconcile = command("reconcile", environment)
+    resume = Phrase(str(reconcile), in_workflow=Sentence(replace(reconcile, resumes=True)))
+    step = Sentence("merge a revert, or merge a fix and then run ", resume)
+    if not is_plan:
+        return step
+    review = "; a required reviewer who approves this deployment also ends the rollback"
+    return Sentence(step, Phrase("", in_workflow=review))
+
+
+def keeping_rollback(repairs: Iterable[Diagnostic], environment: str, pause: Pause | None) -> tuple[Diagnostic, ...]:
+    """Make the fixes use a paused environment's commit, because the branch's would undo the rollback."""
+    if pause is None or pause.current_commit is None:
+        return tuple(repairs)
+    return with_run_options(repairs, environment, RunOptions(pause.current_commit[:12], no_destroy=True))
+
+
+def _rollback(environment: str, pause: Pause) -> str:
+    commits = f"from {pause.removed_commit[:12]} to {pause.restored_commit[:12]}"
+    return f"{environment} was rolled back {commits} by {pause.by} at {pause.at.iso_seconds()}."
+
+
+def _ends(pause: Pause, move: Move, ancestry: Ancestry) -> bool:
+    removed = pause.removed_commit
+    if move.is_partial:
+        return False
+    if move.is_chosen:
+        return move.commit == removed or ancestry.is_older(removed, move.commit)
+    # The rerun of an old job may have no work, although the branch still contains the broken change.
+    return move.is_pinned or not ancestry.is_older(move.commit, removed)
+
+
+def _continued(pause: Pause, move: Move, ancestry: Ancestry) -> Pause:
+    if move.commit == pause.current_commit:
+        return pause
+    # A second rollback is a new pause, so that the approval of a plan from before it does not count.
+    if move.is_chosen and ancestry.is_older(move.commit, pause.removed_commit):
+        return _started(pause.removed_commit, move)
+    return replace(pause, current_commit=None if move.is_partial else move.commit)
+
+
+def _started(removed: str, move: Move) -> Pause:
+    current = None if move.is_partial else move.commit
+    return Pause(move.run, move.by, move.at, removed, move.commit, current, move.promotion_sequence)
+
+
+def _last_ordinary_commit(before: Position, ancestry: Ancestry) -> str | None:
+    override = before.override
+    if override is None:
+        return before.commit
+    ordinary = override.ordinary_commit
+    if ordinary is None or override.pause is not None:
+        return ordinary
+    # Merging a commit that is already deployed causes no run, but makes it the branch's release.
+    if ancestry.is_merged(override.source_commit):
+        return override.source_commit
+    return ordinary

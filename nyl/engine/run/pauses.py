@@ -1,0 +1,112 @@
+"""Find out how a reconcile, or the plan of one, changes an environment's pause."""
+
+from collections.abc import Set
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.structs import replace
+from nyl.engine.model.requests import JobLimits
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.teardowns import LifecycleWork
+from nyl.engine.resolution.positions import SourceAncestry, read_position
+from nyl.engine.resolution.resolver import Resolution, Resolver
+from nyl.engine.rules import pauses as rules
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.state.model.documents import ObservedUnit, Override, Pause
+
+
+class PauseChange(Struct, frozen=True):
+    """An environment's position before a reconcile, and the override that the reconcile records."""
+
+    before: rules.Position = rules.Position()
+    override: Override | None = None
+    has_work: bool = False
+    """Whether any unit differs from the source commit, even if the run cannot start it."""
+
+    @property
+    def pause(self) -> Pause | None:
+        """The pause after the reconcile."""
+        return self.override.pause if self.override else None
+
+    @property
+    def ends_pause(self) -> bool:
+        """Whether the reconcile resumes automatic deployments."""
+        return self.before.pause is not None and self.pause is None
+
+    def check(self, prepared: PreparedEnvironment, limits: JobLimits, promotion_sequence: int) -> None:
+        """Raise NYL-SOURCE-SUPERSEDED or NYL-ENVIRONMENT-PAUSED if a job must not start any unit."""
+        deployed = self.before.commit
+        expected = limits.planned_against
+        if expected and deployed and rules.is_overtaken(prepared.source.commit, expected, deployed):
+            raise rules.overtaken_error(prepared.name, expected, deployed)
+        pause = self.before.pause
+        if pause is None or not limits.obeys_pause or prepared.source.override is not None:
+            return
+        if rules.stops_job(
+            pause, has_work=self.has_work, resumed=limits.resumed, promotion_sequence=promotion_sequence
+        ):
+            raise rules.paused_error(prepared.name, pause)
+
+    def plan_warnings(self, prepared: PreparedEnvironment) -> tuple[Diagnostic, ...]:
+        """Return the alert for a plan of a paused environment."""
+        pause = self.before.pause
+        if pause is None:
+            return ()
+        if not self.ends_pause:
+            fix = "this plan keeps the pause; to end it, deploy a fix or a revert"
+        elif not self.has_work:
+            fix = "this commit changes no unit, so deploying it ends the pause"
+        elif prepared.source.override or prepared.source.promotion:
+            fix = "applying this plan ends the pause, so check that its commit has a fix"
+        else:
+            fix = rules.resume_step(prepared.name, is_plan=True)
+        return (rules.pause_warning(prepared.name, pause, fix),)
+
+
+def pause_change(
+    workspace: Workspace,
+    prepared: PreparedEnvironment,
+    resolver: Resolver,
+    lifecycle: LifecycleWork,
+    only: Set[str] | None,
+    by: str = "",
+) -> PauseChange:
+    """Decide from the initial resolution. `only` lists the units that the run may execute."""
+    environment = prepared.environment
+    if environment.is_preview:
+        return PauseChange()
+    source = prepared.source
+    ledger = resolver.ledger
+    before = read_position(workspace, environment, ledger.snapshot)
+    outdated = {name for name, each in resolver.resolutions.items() if not is_deployed(each, ledger.observed_of(name))}
+    record = ledger.snapshot.environment_record
+    removed = set(record.ownership if record else ()) - prepared.units.keys()
+    work = outdated.union(removed, lifecycle.outside(ledger))
+    move = rules.Move(
+        source.tip,
+        lifecycle.facts.run,
+        by,
+        workspace.clock.now(),
+        is_chosen=source.override is not None,
+        is_pinned=bool(environment.source.commit or source.promotion),
+        is_partial=only is not None and not work <= only,
+        promotion_sequence=ledger.snapshot.promotion_sequence,
+    )
+    override = rules.override_after(before, move, SourceAncestry(workspace, environment.source))
+    if override is not None:
+        # A worktree snapshot is compared by its base, but recorded as itself.
+        override = replace(override, source_commit=source.commit)
+    return PauseChange(before, override, has_work=bool(work))
+
+
+def is_deployed(resolution: Resolution, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit needs no run: it is current, held at its declared version, or skipped by a rollback."""
+    if resolution.status is DecisionStatus.CURRENT or resolution.is_skipped:
+        return True
+    if resolution.status is not DecisionStatus.HELD:
+        return False
+    if observed is None or observed.receipt is None:
+        return False
+    return observed.condition is None and observed.receipt.execution_key == resolution.key

@@ -1,0 +1,85 @@
+"""Which deployments start, keep and end a pause."""
+
+import pytest
+
+from nyl.core.clock import Instant
+from nyl.engine.rules.pauses import Move, Position, is_overtaken, override_after, stops_job
+
+PARENTS = {"v2": "v1", "v3": "v2", "v4": "v3", "hotfix": "v1", "feature": "v4"}
+
+
+class Ancestry:
+    def is_older(self, commit, other):
+        return other in PARENTS and (PARENTS[other] == commit or self.is_older(commit, PARENTS[other]))
+
+    def is_merged(self, commit):
+        return commit.startswith("v")
+
+
+def pause_after(history):
+    """Play steps such as `v1:source:unit`. Each run is named after its index, and follows a promotion."""
+    position = Position()
+    for index, step in enumerate(history.split()):
+        commit, *options = step.split(":")
+        flags = {"is_chosen": "source" in options, "is_pinned": "pin" in options, "is_partial": "unit" in options}
+        move = Move(commit, str(index), "operator", Instant(0), promotion_sequence=index, **flags)
+        position = Position(commit, override_after(position, move, Ancestry()))
+    return position.pause
+
+
+CASES = {
+    # The history, and its pause's run, removed commit, restored commit and current commit.
+    "rollback": ("v3 v2:source", ("1", "v3", "v2", "v2")),
+    "repeated rollback": ("v3 v2:source v2:source", ("1", "v3", "v2", "v2")),
+    "second rollback": ("v3 v2:source v1:source", ("2", "v3", "v1", "v1")),
+    "halfway forward": ("v3 v1:source v2:source", ("2", "v3", "v2", "v2")),
+    "rollback of one unit": ("v3 v2:source:unit", ("1", "v3", "v2", None)),
+    "completed rollback": ("v3 v2:source:unit v2:source", ("2", "v3", "v2", "v2")),
+    "rollback after a hotfix": ("v3 hotfix:source v1:source", ("2", "v3", "v1", "v1")),
+    "rollback of a chosen release": ("v2 v3:source v2:source", ("2", "v3", "v2", "v2")),
+    "rollback of a fix": ("v3 v2:source v4 v2:source", ("3", "v4", "v2", "v2")),
+    "hotfix during a pause": ("v3 v1:source hotfix:source", ("1", "v3", "v1", "hotfix")),
+    "reapply during a pause": ("v3 v2:source v2:source:unit", ("1", "v3", "v2", "v2")),
+    "one unit of the branch": ("v3 v2:source v4:unit", ("1", "v3", "v2", None)),
+    "rerun of an old job": ("v3 v1:source v2", ("1", "v3", "v1", "v2")),
+    "ordinary run": ("v3 v2:source v4", None),
+    "same release again": ("v3 v2:source v3", None),
+    "chosen fix": ("v3 v2:source v4:source", None),
+    "chosen release": ("v3 v2:source v3:source", None),
+    "pin of the restored commit": ("v3:pin v2:source v2:pin", None),
+    "pin that goes back": ("v3:pin v2:pin", None),
+    "hotfix": ("v3 hotfix:source", None),
+    "feature branch": ("v4 feature:source", None),
+    "return from a feature branch": ("v4 feature:source v4:source", None),
+    "no ordinary deployment": ("v3:source v2:source", None),
+}
+
+
+@pytest.mark.parametrize(("history", "expected"), CASES.values(), ids=CASES)
+def test_only_a_rollback_pauses_until_the_branch_is_deployed(history, expected):
+    pause = pause_after(history)
+    assert (pause and (pause.run, pause.removed_commit, pause.restored_commit, pause.current_commit)) == expected
+
+
+def test_an_ordinary_run_reads_no_history():
+    assert override_after(Position("v1"), Move("v2", "run", "operator", Instant(0)), ancestry=None) is None
+
+
+@pytest.mark.parametrize(
+    ("has_work", "resumed", "sequence", "stops"),
+    [
+        pytest.param(True, None, 2, True, id="merge"),
+        pytest.param(False, None, 2, False, id="revert"),
+        pytest.param(True, "2", 2, False, id="approval"),
+        pytest.param(True, "1", 2, True, id="approval from before the second rollback"),
+        pytest.param(True, None, 3, False, id="new promotion"),
+    ],
+)
+def test_a_job_with_work_needs_an_approval_or_a_promotion(has_work, resumed, sequence, stops):
+    pause = pause_after("v3 v2:source v1:source")
+    assert stops_job(pause, has_work=has_work, resumed=resumed, promotion_sequence=sequence) is stops
+
+
+@pytest.mark.parametrize(("deployed", "expected"), [("v1", False), ("v2", False), ("v3", True)])
+def test_only_another_deployment_overtakes_a_rollback(deployed, expected):
+    assert is_overtaken("v1", "v2", deployed) is expected
