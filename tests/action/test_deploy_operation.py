@@ -78,12 +78,13 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
 
 
 def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
-    good = start(release(world.environment("production"), "v1", idempotent=True), "production")
+    world.environment("production").unit("old", teardown=["true"])
+    good = start(release(world, "v1", idempotent=True), "production")
     release(world, "v2", idempotent=True).commit()
     world.reconcile("-e", "production")
     world.reconcile("-e", "production", "--source", good)
 
-    release(world, "v3", idempotent=True)
+    release(world, "v3", idempotent=True).remove("units/old.yaml")
     assert (github.propose(), github.merge(), live(world)) == (True, False, "v1")
     plan, *_, result = (comment.body for comment in github.api.comments)
     assert all("production was rolled back from" in text for text in (plan, result))
@@ -92,7 +93,9 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert live(world) == "v1"
 
     assert STEP.findall(result) == [("nyl-approve", "", "`environment: production`")]
-    assert (github.dispatch("nyl-approve", environment="production"), live(world)) == (True, "v3"), github.log
+    [digest] = re.findall(r"old=sha256:\w+", result)
+    assert github.dispatch("nyl-approve", environment="production", digests=digest), github.log
+    assert live(world) == "v3"
 
 
 def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):

@@ -8,12 +8,13 @@ from msgspec import Struct, convert
 
 from nyl.engine.model.results import Action, Result
 from nyl.engine.model.stops import Cause
+from nyl.engine.rules.permissions import guarded
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code, fence, html_code, plan_fence
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.plan_sections import SectionedPlan
 from nyl.report.markdown.variants import largest_fitting, shortened
-from nyl.units.outcomes import PlanSection
+from nyl.units.outcomes import PlanSection, ResourceChange
 
 _Json = Mapping[str, Any]
 _PLANNED_AS = {
@@ -64,11 +65,19 @@ def waiting_units(results: Mapping[str, _Json], planned: Mapping[str, _Json]) ->
             continue
         entry = planned.get(name, {})
         if entry.get("action") == action:
-            sections = convert(entry.get("changeSections", ()), tuple[PlanSection, ...])
-            yield WaitingUnit(name, approval_digest(entry), entry.get("changes", ""), sections)
+            yield _as_planned(name, entry)
         else:
             # The plan file describes other work, so its digest must not approve this.
             yield WaitingUnit(name)
+
+
+def paused_units(planned: Mapping[str, _Json]) -> Iterator[WaitingUnit]:
+    """Yield the plan file's units that may need a digest after a pause, so that one approval can cover both."""
+    for name, entry in planned.items():
+        resources = convert(entry.get("resources", ()), tuple[ResourceChange, ...])
+        destroys = entry["action"] == Action.EXECUTE and guarded(resources)
+        if destroys or entry["action"] in (Action.AWAIT_APPROVAL, Action.TEARDOWN):
+            yield _as_planned(name, entry)
 
 
 def workflow_name(url: str) -> str:
@@ -124,6 +133,11 @@ def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
     if is_shortened:
         markdown += _SHORTENED_NOTICE
     return f"{markdown}\n"
+
+
+def _as_planned(name: str, entry: _Json) -> WaitingUnit:
+    sections = convert(entry.get("changeSections", ()), tuple[PlanSection, ...])
+    return WaitingUnit(name, approval_digest(entry), entry.get("changes", ""), sections)
 
 
 def _plan_block(unit: WaitingUnit, most: int) -> str:

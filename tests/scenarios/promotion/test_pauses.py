@@ -25,7 +25,9 @@ def paused(world: World) -> World:
 
 
 def test_a_job_stops_but_a_plain_reconcile_warns_and_continues(paused: World) -> None:
-    assert "dev was rolled back from" in paused.nyl("status", "-o", "html", exits=None).stdout
+    page = paused.tmp / "status.html"
+    paused.nyl("status", f"--report=html:{page}", exits=2)
+    assert "dev was rolled back from" in page.read_text()
     assert "--source" in paused.nyl("verify", "-e", "dev").stderr
     assert "NYL-ENVIRONMENT-PAUSED" in paused.reconcile("--obey-pause", exits=2).stdout
     assert paused.ran() == []
