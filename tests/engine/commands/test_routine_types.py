@@ -32,6 +32,9 @@ def test_an_added_type_warns_and_keeps_the_units_replacements_in_the_alarm(monke
     monkeypatch.setattr(routine_types, "_types_on_branch", lambda *_: listed(base))
     workspace = SimpleNamespace(partial_project_at=lambda _: proposal)
     report = Report(ReportKind.PLAN, (EnvironmentReport("dev", (ROW,)),))
-    text = markdown_text(routine_types.with_added_types(workspace, report, "head", "main"), MarkdownContext())
+    compared = routine_types.with_added_types(workspace, report, "head", "main")
+    [change] = compared.environments[0].units[0].resources
+    assert change.routine is not alarms
+    text = markdown_text(compared, MarkdownContext())
     assert ("adds `aws_db` to `routineReplacements` of unit db" in text) is warns
     assert ("1 planned destruction" in text) is alarms
