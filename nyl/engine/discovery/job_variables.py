@@ -9,6 +9,8 @@ import json
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cache, partial
+from operator import attrgetter
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -87,13 +89,23 @@ def find_job_variables(path: str, content: bytes) -> list[JobVariable]:
 
 def job_variables(tree: SourceTree, deployment: RootDeployment) -> list[JobVariable]:
     """Return the variables of the jobs that may run a deployment."""
-    found = tree.remember(_read_jobs, _read_jobs)
-    return [each for path, variables in found.items() if _may_run(tree, path, deployment) for each in variables]
+    by_scope = tree.remember(_read_jobs, _read_jobs)
+    directory = PurePosixPath(deployment.directory)
+    found = [each for scope in (directory, *directory.parents) for each in by_scope.get(scope, ())]
+    if deployment.project is not None and not deployment.problems:
+        # Without a problem, the unit already has every argument of its project's workflow.
+        found = [each for each in found if each.location.file not in atlantis.FILE_NAMES]
+    return sorted(found, key=attrgetter("location.file"))
 
 
-def _read_jobs(tree: SourceTree) -> dict[str, list[JobVariable]]:
-    files = filter(_defines_jobs, source_files(tree))
-    return {path: found for path in files if (found := find_job_variables(path, tree.read(path) or b""))}
+def _read_jobs(tree: SourceTree) -> dict[PurePosixPath, list[JobVariable]]:
+    """Group the variables by the directory whose modules their jobs may run."""
+    scope_of = cache(partial(_scope, tree))
+    by_scope: dict[PurePosixPath, list[JobVariable]] = {}
+    for path in filter(_defines_jobs, source_files(tree)):
+        if found := find_job_variables(path, tree.read(path) or b""):
+            by_scope.setdefault(scope_of(posixpath.dirname(path)), []).extend(found)
+    return by_scope
 
 
 def _defines_jobs(path: str) -> bool:
@@ -102,15 +114,10 @@ def _defines_jobs(path: str) -> bool:
     return path in atlantis.FILE_NAMES or _MAKEFILE.fullmatch(posixpath.basename(path)) is not None
 
 
-def _may_run(tree: SourceTree, path: str, deployment: RootDeployment) -> bool:
-    if path in atlantis.FILE_NAMES:
-        # Without a problem, the unit already has every argument of its project's workflow.
-        return deployment.project is None or bool(deployment.problems)
-    directory = posixpath.dirname(path)
-    if PurePosixPath(deployment.directory).is_relative_to(directory):
-        return True
-    is_in_another_module = any(file.endswith(SUFFIXES) for file in tree.files(directory, recursive=False))
-    return not is_in_another_module
+def _scope(tree: SourceTree, directory: str) -> PurePosixPath:
+    """A job in a module's directory runs only the modules under it. Any other job may run the whole repository."""
+    is_module = any(file.endswith(SUFFIXES) for file in tree.files(directory, recursive=False))
+    return PurePosixPath(directory if is_module else "")
 
 
 def review_unset_variables(found: Sequence[JobVariable], root: RootModule) -> Iterator[AdoptionProblem]:
@@ -193,7 +200,8 @@ def _may_be_lacking(variable: JobVariable, root: RootModule, received: Collectio
 
 def _occurrences(found: Sequence[JobVariable], name: str, declared: Collection[str]) -> list[JobVariable]:
     """Return a variable's assignments, or else its mentions. Some jobs convert upper-case names to lower case."""
-    similar = (each for each in found if each.name.lower() == name.lower())
+    lowered = name.lower()
+    similar = (each for each in found if each.name.lower() == lowered)
     own = [each for each in similar if each.name == name or each.name not in declared]
     return [each for each in own if each.is_assignment] or own
 

@@ -1,6 +1,7 @@
 """The variables that a repository's own jobs pass, and the review comments about them."""
 
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -190,3 +191,20 @@ def test_symlinks_are_followed_within_the_repository() -> None:
 def test_an_imported_atlantis_project_ignores_the_workflows_of_other_projects() -> None:
     tree = tree_of({"atlantis.yaml": "extra_args: [-var, user=a]"})
     assert not job_variables(tree, RootDeployment("app", project=AtlantisProject("app")))
+
+
+def test_more_roots_and_workflows_list_no_more_directories() -> None:
+    def listings(size: int) -> int:
+        tree = tree_of({f".github/workflows/{number}.yml": SECRET for number in range(size)})
+        with patch.object(tree, "files", wraps=tree.files) as files:
+            for number in range(size):
+                assert len(job_variables(tree, RootDeployment(f"stacks/{number}"))) == size
+        return files.call_count
+
+    assert listings(10) == listings(1)
+
+
+def test_a_modules_makefile_also_applies_to_the_modules_under_it() -> None:
+    tree = tree_of(MODULE | {"app/Makefile": SECRET, WORKFLOW: SECRET})
+    found = job_variables(tree, RootDeployment("app/prod"))
+    assert [each.location.file for each in found] == [WORKFLOW, "app/Makefile"]

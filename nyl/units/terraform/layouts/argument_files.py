@@ -80,12 +80,7 @@ def _candidates(
 ) -> tuple[list[ArgumentFile], list[ArgumentFile]]:
     """Return the variable files and the backend files that can belong to a module."""
     own = [file for file in files if file.module == root.directory]
-    foreign = [set(words(name)) - _GENERIC - set(words(root.directory)) for name in others]
-    outside = [
-        file
-        for file in _without_other_trees(root, files)
-        if file.module is None and not any(name and name <= set(words(_relative(root, file))) for name in foreign)
-    ]
+    outside = _outside_files(root, files, others)
     backends = [file for file in own if is_backend_file(root, file)]
     variables = [
         file
@@ -112,6 +107,15 @@ def _candidates(
         if file.path.endswith(VARIABLE_SUFFIXES) and file.names <= unset and file.names & root.required
     ]
     return variables, backends if root.has_backend else []
+
+
+def _outside_files(root: RootFacts, files: Sequence[ArgumentFile], others: Collection[str]) -> list[ArgumentFile]:
+    """Return the files that are in no module, and whose paths contain no other module's name."""
+    outside = [file for file in _without_other_trees(root, files) if file.module is None]
+    if not outside:
+        return []  # the comparison takes time for each pair of modules
+    foreign = [set(words(name)) - _GENERIC - set(words(root.directory)) for name in others]
+    return [file for file in outside if not any(name and name <= set(words(_relative(root, file))) for name in foreign)]
 
 
 def _without_other_trees(root: RootFacts, files: Sequence[ArgumentFile]) -> list[ArgumentFile]:

@@ -152,5 +152,7 @@ def _is_unusual(path: tuple[str, ...], depth: int, children: dict[tuple[str, ...
     parent = path[:depth]
     if parent and parent[-1].lower() in CONTAINERS:
         return True
-    known = [name for name in children[parent] if clear_stages(name) == words(name) and name != path[depth]]
-    return depth + 1 < len(path) and any(path[depth + 1] in children.get((*parent, name), ()) for name in known)
+    if depth + 1 == len(path):
+        return False
+    alike = (name for name in children[parent] if path[depth + 1] in children.get((*parent, name), ()))
+    return any(clear_stages(name) == words(name) for name in alike if name != path[depth])
