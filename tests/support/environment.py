@@ -8,6 +8,9 @@ from pathlib import Path
 TOOLS = Path(__file__).parents[2] / ".tools"
 """Where `scripts/tools` installs the pinned tools."""
 
+IS_EXHAUSTIVE = "NYL_TEST_EXHAUSTIVE" in os.environ
+"""Whether the tests with generated cases run all of them, as in `scripts/soak exhaustive`, instead of a sample."""
+
 QUICK_PATH = os.environ.get("NYL_TEST_QUICK_PATH")
 """In the quick suite, the directory in which `scripts/test` links Python, Git and the basic utilities."""
 

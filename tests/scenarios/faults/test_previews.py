@@ -3,11 +3,10 @@
 Three invariants are checked. The declared environment is untouched after every call. A `down` that exits 0 leaves no
 resource of its preview. Once the faults stop, one `prune` leaves no resource and no ref of an expired preview.
 
-CI runs a seeded sample. Set NYL_TEST_EXHAUSTIVE to crash at every point and run 20 histories.
+CI runs a seeded sample. `scripts/soak exhaustive` crashes at every point and runs 20 histories.
 """
 
 import json
-import os
 import random
 import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.scenarios.faults.crash_matrix import LONG, Kill
+from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.faults.effects import BROKEN_AFTER, EffectsWorld, Template, UnitPlan, changed
 from tests.support.process.forks import KILLED, Faults, Outage
 from tests.support.process.warm import warm_forks
@@ -25,7 +25,6 @@ from tests.support.tools import tofu
 from tests.support.worlds.declarations import command, resource
 from tests.support.worlds.previews import NAME
 
-IS_EXHAUSTIVE = "NYL_TEST_EXHAUSTIVE" in os.environ
 DAY = 86_400.0
 FLEET = (UnitPlan("database", teardown="manual", retain=True), UnitPlan("worker", "inspect", "converge", "database"))
 """`dev` and the previews run the same units."""
@@ -130,7 +129,7 @@ def test_a_step_that_dies_after_a_push_or_effect_is_cleaned_up(step: str, deploy
     clean = Simulation(prepared.copy())
     assert clean.call(operation, trace=trace) == 0, clean
     kills = list(_kills(trace.read_text().splitlines()))
-    for kill in kills if IS_EXHAUSTIVE else random.Random(step).sample(kills, 2):
+    for kill in kills if IS_EXHAUSTIVE else random.Random(step).sample(kills, 1):
         simulation = Simulation(prepared.copy())
         assert simulation.call(operation, kill) == KILLED, simulation
         simulation.finish()
@@ -141,7 +140,7 @@ def _kills(points: Sequence[str]) -> Iterator[Kill]:
     return (Kill(point) for point in points if point.startswith(("after push", "after work")))
 
 
-@pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 2))
+@pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 1))
 def test_a_random_history_of_two_previews_is_cleaned_up(seed: int, deployed: Template) -> None:
     choice, simulation = random.Random(seed), Simulation(deployed.copy())
     world = simulation.world
@@ -165,7 +164,7 @@ def _random_kill(choice: random.Random) -> Kill | None:
     return choice.choice((None, Kill(index=index), Kill(index=index, cancels=True), outage, choice.choice(EFFECTS)))
 
 
-@pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 2))
+@pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 1))
 def test_commands_that_rename_swap_and_misdirect_their_claims_are_cleaned_up(seed: int, tmp_path: Path) -> None:
     choice, world = random.Random(seed), EffectsWorld.build(tmp_path, warm_forks(), ())
     simulation = Simulation(_deploy(_claiming(world, "db", [f"{NAME}.a"])))

@@ -1,4 +1,4 @@
-"""All histories, and the selection that the full test suite runs."""
+"""All histories, and the selection from which the full test suite takes its sample."""
 
 import itertools
 import zlib

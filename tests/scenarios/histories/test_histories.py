@@ -1,4 +1,4 @@
-"""A fixed selection of histories. `scripts/soak histories` runs all of them."""
+"""A fixed sample of histories. `scripts/soak histories` runs all of them."""
 
 from operator import attrgetter
 
@@ -16,6 +16,7 @@ from tests.scenarios.histories.enumeration import (
 )
 from tests.scenarios.histories.runner import Runner
 from tests.support import tools
+from tests.support.environment import IS_EXHAUSTIVE
 
 _PIPELINES = (
     "idempotent/edit-below-test/db/none/ship+reconcile",
@@ -27,7 +28,8 @@ _PIPELINES = (
     "claimed/reuse-name/cdn/none/ship+rollback+fix",
 )
 _BY_NAME = {str(history): history for history in pipeline_histories()}
-HISTORIES = (*selection(), *claims_selection(), *(_BY_NAME[f"pipeline/{name}"] for name in _PIPELINES))
+_SAMPLE = selection() if IS_EXHAUSTIVE else selection()[::4]
+HISTORIES = (*_SAMPLE, *claims_selection(), *(_BY_NAME[f"pipeline/{name}"] for name in _PIPELINES))
 
 
 @pytest.fixture(scope="session")
@@ -54,3 +56,13 @@ def test_every_change_fault_and_follow_up_is_selected_with_opentofu() -> None:
     assert {history.change for history in histories} == set(CHANGES)
     assert {history.fault for history in histories} == set(FAULTS)
     assert {history.follow_up for history in histories} == set(FOLLOW_UPS)
+
+
+@pytest.mark.parametrize("field", ["style", "change", "fault", "follow_up"])
+def test_the_sample_contains_every_value(field: str) -> None:
+    value = attrgetter(field)
+    assert set(map(value, _SAMPLE)) == set(map(value, selection()))
+
+
+def test_the_sample_contains_every_fault_with_opentofu() -> None:
+    assert {history.fault for history in _SAMPLE if history.style == "tofu"} == set(FAULTS)

@@ -15,6 +15,7 @@ import pytest
 
 from nyl.core.system import write_atomically
 from tests.support import tools
+from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.faults.gates import wait_until
 from tests.support.servers.slow_api import slow_api
 from tests.support.servers.state_server import state_server
@@ -61,6 +62,9 @@ TIMEOUT = 3600
 ABORTS = [(SIGINT, SIGTERM), ("timeout", "grace")]
 """GitHub's cancellation, and a timeout whose grace period runs out."""
 INTERRUPTIONS = [("timeout",), (SIGINT,), (SIGTERM,), (SIGKILL,), (SIGKILL, "timeout"), *ABORTS]
+TERMINATIONS = [("timeout",), (SIGTERM,)]
+"""Passing these on as SIGTERM would kill the provider and lose its resource, so the sample has them for every tool."""
+TOOLS = ("terraform", "tofu", "terragrunt")
 
 
 class Stack:
@@ -159,9 +163,11 @@ def interrupt(kind, directory, tool, operation, events):
 
 
 def cases():
-    """Pair every tool with every interruption. To halve the cost, applies and destroys alternate."""
-    pairs = product(("terraform", "tofu", "terragrunt"), INTERRUPTIONS)
-    for (tool, events), operation in zip(pairs, cycle(("apply", "destroy"))):
+    """Pair every tool with every interruption. Applies and destroys alternate, and in the sample so do the tools."""
+    sample = {*zip(cycle(TOOLS), INTERRUPTIONS), *product(TOOLS, TERMINATIONS)}
+    for (tool, events), operation in zip(product(TOOLS, INTERRUPTIONS), cycle(("apply", "destroy"))):
+        if not IS_EXHAUSTIVE and (tool, events) not in sample:
+            continue
         names = (getattr(event, "name", event) for event in events)
         yield pytest.param(tool, operation, events, id="-".join([tool, operation, *names]))
 
