@@ -66,6 +66,7 @@ nav:
       - Troubleshooting: operations/troubleshooting.md
       - Failed and interrupted runs: operations/recovery.md
       - Rollback: operations/rollback.md
+      - Paused deployments: operations/paused-deployments.md
       - Drift and status: operations/drift.md
       - Teardown and holds: operations/teardown.md
       - Renaming and moving: operations/renaming.md

@@ -1,4 +1,4 @@
-"""The end of the job summaries of the operation `deploy`, which continues with itself instead of `nyl-approve`."""
+"""The steps that continue the operation `deploy`, and those that end the pause after its rollback."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -71,6 +71,16 @@ def result_steps(
             "A held unit keeps its deployed version, so hold only units that work. Resume them after you merge a fix."
         )
     return joined(paragraphs)
+
+
+def resume_steps(environment: str, units: Sequence[WaitingUnit], context: MarkdownContext) -> str:
+    """Return the approval that ends a pause and applies the units' plans."""
+    approval = replace(command("reconcile", environment), resumes=True, digests=tuple(digests_input(units).split()))
+    return (
+        f"### Approve the changes in {code(environment)}\n\n"
+        "**Review the plans, because they may delete resources that the rollback restored.** "
+        f"To apply them and end the pause, run {linked_prose(workflow_for(approval, context))}."
+    )
 
 
 def _next_merge_note(environment: str, section: Mapping[str, Any], context: MarkdownContext) -> str:

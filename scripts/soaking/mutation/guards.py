@@ -47,6 +47,7 @@ GUARDS: dict[str, str] = {
     # Stalled transfers
     "git/remote/stalls": "",
     # Rollbacks
+    "rules/pauses": "pause_warning resume_step keeping_rollback",
     "rules/rollbacks": "",
     "rules/lost_resources": "",
     "commands/incidents": "",
