@@ -166,8 +166,8 @@ class MergedPlans:
         change = self._hunks(earlier[len(rebased)], commits[index])
         for commit in later:
             if any(hunk.overwrites(own) for hunk, own in product(self._hunks(f"{commit}^", commit), change)):
-                numbers = [each.number for each in _merged(self._requests(commit), self._repository)]
-                yield from numbers or [None]
+                merged = _merged(self._requests(commit), self._repository)
+                yield merged[0].number if merged else None
 
 
 def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read_until: float) -> bool:

@@ -84,7 +84,7 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
 def _plan_with_producers(
     invocation: Invocation, versions: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
 ) -> _Plans:
-    """A producer's pending work can cause a unit's destruction, so the producers are planned too."""
+    """Plan those units that may run, with their producers, whose pending work can cause a destruction."""
     producers = {}
     for name, prepared in versions.items():
         for unit in prepared.order:
@@ -100,8 +100,11 @@ def _plan_with_producers(
         producers={name: _environments_read(versions[name]) & set(order[:index]) for index, name in enumerate(order)},
         checks_policies=False,
     )
-    sections = Planner(invocation, PlanRequest(Selection(order), preview=True), named).sections()
-    return {UnitAddress(row.unit, section.environment): row for section in sections for row in section.units}
+    planner = Planner(invocation, PlanRequest(Selection(order), preview=True), named)
+    rows = {UnitAddress(row.unit, section.environment): row for section in planner.sections() for row in section.units}
+    # A unit that waits for a producer has a key only in its forecast.
+    forecasts = planner.forecasts
+    return {unit: replace(row, execution_key=forecasts[unit].key) for unit, row in rows.items() if unit in forecasts}
 
 
 def _environments_read(prepared: PreparedEnvironment) -> frozenset[str]:

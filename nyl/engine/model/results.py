@@ -342,7 +342,7 @@ class PendingDestructions(Struct, frozen=True):
     state: str | None = None
     """The observed commit that the plan read."""
     execution_key: str | None = None
-    """The unit's key at `base`, unless it waits for a producer there."""
+    """The key with which the unit was planned at `base`."""
 
 
 class UnitReport(Struct, frozen=True):

@@ -139,13 +139,14 @@ def read_plan(
         invoked = tuple(dict.fromkeys(ResourceChange(each["address"], ResourceAction.INVOKE) for each in invocations))
         hasher = _ValueHasher(key, mask)
         destroyed = (entry for entry in resources if "delete" in entry["actions"] and not _is_routine(entry, routine))
+        tainted = {entry["address"] for entry in changed if entry.get("action_reason") == "replace_because_tainted"}
         change = Change(
             keyed_digest(whole, key) if hides and key else whole,
             (*_steps(resources, outputs), *map(str, invoked)),
             applyable if isinstance(applyable, bool) else None,
             tuple(map(_destruction, destroyed)),
             bool(resources) and not (outputs or invoked) and all(entry["actions"] == _READ for entry in resources),
-            (*(action for entry in resources for action in _resource_changes(entry, routine)), *invoked),
+            (*(action for entry in resources for action in _resource_changes(entry, routine, tainted)), *invoked),
             dict(_known_outputs(plan.get("output_changes", {}))),
             hasher.resources(changed) | hasher.invocations(invocations),
             bool(outputs),
@@ -343,7 +344,10 @@ def _is_routine(resource: Mapping[str, Any], types: Container[str]) -> bool:
     return set(resource["actions"]) == {"create", "delete"} and resource_type(resource["address"]) in types
 
 
-def _resource_changes(resource: Mapping[str, Any], routine: Container[str]) -> Iterator[ResourceChange]:
+def _resource_changes(
+    resource: Mapping[str, Any], routine: Container[str], tainted: Container[str]
+) -> Iterator[ResourceChange]:
+    is_leftover = "deposed" in resource or resource["address"] in tainted
     actions = [action for action in resource["actions"] if action not in ("no-op", "read")]
     if {"create", "delete"} <= set(actions):
         actions = ["replace"]
@@ -351,7 +355,8 @@ def _resource_changes(resource: Mapping[str, Any], routine: Container[str]) -> I
     for action in (*implied, *actions):
         # An action from a newer tool version may be destructive.
         known = ResourceAction(action) if action in tuple(ResourceAction) else ResourceAction.REPLACE
-        yield ResourceChange(_address(resource), known, action == "replace" and _is_routine(resource, routine))
+        is_routine = action == "replace" and _is_routine(resource, routine)
+        yield ResourceChange(_address(resource), known, is_routine, is_leftover)
 
 
 def _known_outputs(changes: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[str, Any]]:

@@ -76,6 +76,19 @@ def test_only_the_replacement_of_a_listed_type_is_routine(actions, listed, is_de
     assert change.digest == digest(plan)
 
 
+@pytest.mark.parametrize(
+    ("fields", "is_leftover"),
+    [
+        ({"action_reason": "replace_because_tainted"}, True),
+        ({"deposed": "1a2b3c4d"}, True),
+        ({"action_reason": "replace_because_cannot_update"}, False),
+    ],
+)
+def test_tainted_and_deposed_objects_are_leftovers(fields, is_leftover) -> None:
+    plan = edited(lambda plan: plan["resource_changes"][0].update(fields))
+    assert read_plan(plan, destroy=False).change.resources[0].leftover is is_leftover
+
+
 def resource(plan: Any, index: int = 0) -> Any:
     return plan["resource_changes"][index]
 
