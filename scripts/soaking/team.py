@@ -53,6 +53,7 @@ def _play_all(histories: Sequence[str | int], release: Path | None, length: int,
 
 
 def _play(directory: Path, history: str | int, release: Path | None, length: int) -> Result:
+    # A worker runs no exit handlers, so its temporary files must be in the directory that is removed.
     tempfile.tempdir = str(directory)
     return play(directory / str(os.getpid()), history, release=release, length=length)
 

@@ -129,7 +129,7 @@ class Oracle:
         return [name for name, snapshot in self.live.items() if snapshot.resources != commit.resources]
 
     def _check_destructions(self, job: Deployment, before: Snapshot) -> None:
-        destroyed = {name for name, id in before.volume_ids.items() if job.after.volume_ids.get(name) != id}
+        destroyed = {name for name, old in before.volume_ids.items() if job.after.volume_ids.get(name) != old}
         approved = announced(job.review)
         if job.approves:
             approved |= announced(job.advice)

@@ -11,6 +11,7 @@ from pathlib import Path
 from tests.scenarios.team import changes
 from tests.scenarios.team.records import DRIFTED, ENVIRONMENTS, Commit, Snapshot
 from tests.support import tools
+from tests.support.environment import GIT_CONFIGURATION, UNCOMPRESSED
 from tests.support.process.processes import checked
 from tests.support.process.warm import release_forks, warm_forks
 from tests.support.worlds.declarations import resource, shell
@@ -51,7 +52,7 @@ class Project:
             shutil.copytree(original, directory / "world", symlinks=True)
         self.world = World(directory / "world")
         self._cloud = self.world.tmp / "cloud"
-        _install_tools(self.world)
+        _configure_machine(self.world)
         if not original.exists():
             self._declare()
             self._deploy()
@@ -148,9 +149,11 @@ class Project:
         checked(forks.wait(forks.start(arguments, cwd=self.world.root, environ=self.world.environ)), [0])
 
 
-def _install_tools(world: World) -> None:
+def _configure_machine(world: World) -> None:
     world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), os.defpath])
     world.environ["TMPDIR"] = tempfile.gettempdir()
+    world.environ["no_proxy"] = "127.0.0.1"  # Each API request would search all variables for a proxy.
+    Path(world.environ["GIT_CONFIG_GLOBAL"]).write_text(GIT_CONFIGURATION + UNCOMPRESSED)
     world.environ |= changes.TOFU_SETTINGS
 
     # Every command hashes its providers' packages, so these contain only a script that starts the real program.

@@ -12,6 +12,7 @@ import subprocess
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -271,9 +272,15 @@ class ActionsRunner:
 
 def load(file: Path) -> dict[str, Any]:
     """Read a workflow or an action. Every scalar stays a string, as `on` must."""
-    document = yaml.load(file.read_text(encoding="utf-8"), yaml.CBaseLoader)
+    document = json.loads(_as_json(file.read_text(encoding="utf-8")))
     assert isinstance(document, dict)
     return document
+
+
+@cache
+def _as_json(text: str) -> str:
+    """Every step reads action.yml. JSON is much faster to parse, and each caller still gets its own copy."""
+    return json.dumps(yaml.load(text, yaml.CBaseLoader))
 
 
 def _filled(texts: Mapping[str, Any], contexts: Contexts) -> dict[str, str]:

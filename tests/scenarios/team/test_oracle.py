@@ -1,0 +1,186 @@
+"""Each check reports a harmful record, and accepts the nearest harmless one."""
+
+import pytest
+
+from tests.scenarios.team.oracle import Oracle
+from tests.scenarios.team.records import DRIFTED, ENVIRONMENTS, Commit, Deployment, Snapshot
+
+PLAN = "`random_id.volume_a` must be replaced"
+REPORT = "`random_id.volume_a` was replaced"
+ALERT = "octocat rolled back this environment"
+
+
+def child(parent, subject, **changes):
+    return Commit(subject, subject, parent.resources | changes, parent)
+
+
+FIRST = Commit("first", "Declare", {"app": "v0", "volume_a": "small", "role": "granted"})
+RELEASE = child(FIRST, "Release v1", app="v1")
+FIX = child(RELEASE, "Release v2", app="v2")
+RESIZE = child(FIRST, "Resize", volume_a="large")
+README = child(RESIZE, "Edit the README")
+
+
+def snapshot(resources):
+    return Snapshot(resources, {"volume_a": resources["volume_a"]})
+
+
+@pytest.fixture
+def oracle():
+    return Oracle(FIRST, dict.fromkeys(ENVIRONMENTS, snapshot(FIRST.resources)))
+
+
+def deploy(oracle, commit, environment="dev", **facts):
+    facts.setdefault("planned", oracle.live[environment].resources)
+    oracle.job_ended(Deployment(environment, commit, snapshot(commit.resources), **facts))
+
+
+def roll_back_release(oracle):
+    deploy(oracle, RELEASE)
+    deploy(oracle, FIRST, is_chosen=True)
+
+
+def violated(oracle):
+    return " ".join(violation.check for violation in oracle.violations)
+
+
+@pytest.mark.parametrize(
+    ("commit", "comment", "by_bot", "expected"),
+    [
+        (RESIZE, PLAN, False, ""),
+        (RESIZE, "", False, "unseen"),
+        (RESIZE, PLAN, True, "unseen"),
+        (README, PLAN, False, "unseen"),
+    ],
+)
+def test_a_merge_approves_only_what_a_person_caused_and_saw(oracle, commit, comment, by_bot, expected):
+    oracle.merged(commit, comment, by_bot=by_bot)
+    deploy(oracle, commit, report=REPORT)
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        ({"review": PLAN}, ""),
+        ({"advice": PLAN, "approves": True}, ""),
+        ({"advice": PLAN}, "unseen"),
+        ({"approves": True}, "unseen"),
+    ],
+)
+def test_a_destruction_in_production_needs_its_own_approval(oracle, facts, expected):
+    oracle.merged(RESIZE, PLAN)
+    deploy(oracle, RESIZE, report=REPORT)
+    deploy(oracle, RESIZE, "prod", report=REPORT, **facts)
+    assert violated(oracle) == expected
+
+
+def test_a_merge_approves_a_destruction_once(oracle):
+    oracle.merged(RESIZE, PLAN)
+    deploy(oracle, RESIZE, report=REPORT)
+    deploy(oracle, FIRST, is_chosen=True, advice=PLAN, approves=True, report=REPORT)
+    deploy(oracle, README, advice=ALERT, report=REPORT)
+    assert violated(oracle) == "unseen"
+
+
+@pytest.mark.parametrize(("facts", "expected"), [({}, "returned"), ({"advice": ALERT}, ""), ({"review": ALERT}, "")])
+def test_only_an_informed_approval_undoes_a_rollback(oracle, facts, expected):
+    roll_back_release(oracle)
+    docs = child(RELEASE, "Add notes")
+    oracle.merged(docs, ALERT)
+    deploy(oracle, docs, **facts)
+    assert (violated(oracle), oracle.rollbacks) == (expected, 1)
+
+
+@pytest.mark.parametrize(
+    ("overtaken", "expected", "is_accepted"), [({"dev"}, "passed-on", True), (set(), "returned", False)]
+)
+def test_only_a_job_that_already_waited_may_pass_on_what_dev_rolled_back(oracle, overtaken, expected, is_accepted):
+    roll_back_release(oracle)
+    deploy(oracle, RELEASE, "prod", overtaken=overtaken)
+    assert (violated(oracle), oracle.violations[0].is_accepted) == (expected, is_accepted)
+
+
+@pytest.mark.parametrize(("review", "expected"), [("+ Add notes", "overruled"), ("+ Release v1", "")])
+def test_the_next_reviewer_must_see_a_rejected_commit(oracle, review, expected):
+    deploy(oracle, RELEASE)
+    oracle.rejected(RELEASE)
+    deploy(oracle, child(RELEASE, "Add notes"), "prod", review=review)
+    assert violated(oracle) == expected
+
+
+def test_an_old_run_must_not_undo_a_newer_commit(oracle):
+    deploy(oracle, FIX)
+    deploy(oracle, RELEASE)
+    assert violated(oracle) == "backwards"
+
+
+@pytest.mark.parametrize(("planned", "expected"), [(RELEASE, "backwards"), (FIX, "")])
+def test_a_rollback_may_undo_only_what_was_live_at_its_plan(oracle, planned, expected):
+    deploy(oracle, FIX)
+    deploy(oracle, FIRST, is_chosen=True, planned=planned.resources)
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(("in_dev", "expected"), [(FIRST, "unstaged"), (RELEASE, "")])
+def test_production_gets_only_what_dev_had(oracle, in_dev, expected):
+    deploy(oracle, in_dev)
+    deploy(oracle, RELEASE, "prod")
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(
+    ("live", "expected"),
+    [(FIRST.resources, "green"), ({"app": "v1", "volume_a": "small"}, "green"), (RELEASE.resources, "")],
+)
+def test_a_passing_run_leaves_nothing_outdated_or_missing(oracle, live, expected):
+    oracle.job_ended(Deployment("dev", RELEASE, snapshot(live)))
+    oracle.passed("dev", RELEASE)
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(
+    ("commit", "comment", "expected"), [(RESIZE, "", "untrue"), (RELEASE, PLAN, "untrue"), (RESIZE, PLAN, "")]
+)
+def test_a_comment_neither_omits_nor_invents_a_destruction(oracle, commit, comment, expected):
+    oracle.planned(commit, comment, ENVIRONMENTS)
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(("commit", "report"), [(RESIZE, ""), (RELEASE, REPORT)])
+def test_a_report_neither_omits_nor_invents_a_destruction(oracle, commit, report):
+    deploy(oracle, commit, review=PLAN, report=report)
+    assert violated(oracle) == "untrue"
+
+
+@pytest.mark.parametrize(("app", "expected"), [("v0", "untrue"), (DRIFTED, "")])
+def test_the_drift_check_fails_only_with_drift(oracle, app, expected):
+    oracle.live["dev"] = snapshot(FIRST.resources | {"app": app})
+    oracle.verified(has_passed=False)
+    assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(("comment", "expected"), [(PLAN, "nagged"), ("", "")])
+def test_an_approved_merge_must_not_stop(oracle, comment, expected):
+    oracle.merged(RESIZE, comment)
+    oracle.merge_failed(RESIZE)
+    assert violated(oracle) == expected
+
+
+def test_a_rollback_may_stop_merges_until_an_ordinary_run_passes(oracle):
+    roll_back_release(oracle)
+    oracle.merge_failed(FIX)
+    assert violated(oracle) == ""
+
+    revert = child(FIX, "Revert", app="v0")
+    oracle.passed("dev", revert)
+    oracle.merge_failed(child(revert, "Release v3", app="v3"))
+    assert violated(oracle) == "nagged"
+
+
+@pytest.mark.parametrize(
+    ("tip", "has_passed", "expected"), [(RELEASE, True, "stuck"), (FIRST, False, "stuck"), (FIRST, True, "")]
+)
+def test_a_history_ends_with_main_deployed_and_a_passing_run(oracle, tip, has_passed, expected):
+    oracle.settled(tip, has_passed=has_passed)
+    assert violated(oracle) == expected
