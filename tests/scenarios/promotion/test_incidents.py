@@ -73,13 +73,13 @@ def test_the_rollback_skips_every_failed_version_in_a_shallow_clone(request, pro
     assert (live(world), incident(world)) == (["v1", "v1"], None)
 
 
-def test_the_failed_run_and_its_fix_name_the_promotion_to_restore(promoted: World) -> None:
+def test_the_failed_run_names_the_promotion_to_restore_once(promoted: World) -> None:
     good = deploy(promoted, "v1", idempotent=True)
     deploy(promoted, "v2", fails=True, idempotent=True)
     failed = promoted.reconcile("-e", "prod", exits=3)
     promote = f"nyl promote {pipeline.PATH} --revision {good[:12]} --reason rollback"
     assert failed.environment("prod")["incident"]["rollback"] == [promote, "nyl reconcile -e prod --no-destroy"]
-    assert promote in failed.diagnostics[-1]["fix"]
+    assert "--revision" not in failed.diagnostics[-1]["fix"]
 
 
 def test_a_terminal_says_version_where_a_pipe_says_state(promoted: World) -> None:
