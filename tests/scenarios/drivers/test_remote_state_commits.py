@@ -38,6 +38,18 @@ COMMITS = [
     {DB: []},
 ]
 """Each commit gives some roots a new value, and sets the roots that they read."""
+FAILURE = """
+resource "terraform_data" "fail" {
+  depends_on = [terraform_data.server]
+  lifecycle {
+    precondition {
+      condition     = timestamp() == terraform_data.server.id
+      error_message = "The apply fails."
+    }
+  }
+}
+"""
+"""A failed provisioner would leave a tainted resource, whose deletion runs the readers anyway."""
 
 
 @pytest.fixture
@@ -171,33 +183,36 @@ def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_o
 
 
 def write_chained(world, address, producer, tag, public, secret, generation, fails=False):
-    """Write a root that stores the outputs of `producer`, and creates a directory inside that of `producer`.
+    """Write a root that stores the outputs of `producer`, and creates a role on the server of each root before it.
 
-    A new `generation` replaces the directory with an empty one. A failing apply does that too, and writes its outputs.
+    A server is a directory, which a new `generation` replaces with an empty one. A failing apply does that too, and
+    writes its outputs. Roles notice a replacement in the server's log, because a real provider would be much slower.
     """
     read = "data.terraform_remote_state.r0.outputs"
-    parent = f"${{{read}.directory}}" if producer else world.tmp
+    path = world.tmp / address
     extra = f'''
+        locals {{ servers = {f"{read}.servers" if producer else "[]"} }}
         resource "terraform_data" "tag" {{ input = ["{tag}", {f"{read}.secret" if producer else "null"}] }}
-        resource "local_file" "marker" {{
-          filename = "{parent}/inner/marker"
-          content  = "{generation}"
-          provisioner "local-exec" {{ command = "rm -rf '{parent}/inner/inner'" }}
+        resource "terraform_data" "server" {{
+          triggers_replace = {generation}
+          provisioner "local-exec" {{ command = "rm -rf {path}; mkdir -p {path}; echo >> {path}.log" }}
         }}
-        output "directory" {{ value = dirname(local_file.marker.filename) }}
+        resource "terraform_data" "role" {{
+          count = length(join("", [for server in local.servers : file("${{server}}.log")]))
+          provisioner "local-exec" {{ command = join(";", formatlist("touch %s/{path.name}", local.servers)) }}
+        }}
+        output "servers" {{ value = concat(local.servers, ["{path}"]) }}
         output "secret" {{
           value     = "{secret}"
           sensitive = true
         }}
         '''
     if fails:
-        # Unlike a failed provisioner, this leaves no tainted resource whose deletion would run the readers anyway.
-        extra += 'resource "local_file" "fail" {\nfilename = "${local_file.marker.filename}/x"\ncontent = ""\n}\n'
+        extra += FAILURE
     write_root(world, address, *filter(None, [producer]), value=public, extra=extra)
 
 
 def test_readers_run_only_for_new_outputs_and_replacements_in_twenty_random_commits(world):
-    tools.providers()
     chain = {"dev/net": None, DB: "dev/net", APP: DB}
     reach = {"tag": 1, "secret": 2, "public": 3, "generation": 3}
     values = {root: dict.fromkeys(reach, 0) for root in chain}
@@ -223,6 +238,7 @@ def test_readers_run_only_for_new_outputs_and_replacements_in_twenty_random_comm
         ran = executed(world, *arguments)
         below = list(chain)[list(chain).index(root) :]
         assert failed or ran == set(below[: reach[name]]), number
+        assert all((world.tmp / "dev" / role).exists() for role in ("net/db", "net/app", "db/app")), number
         for each in chain:
             tofu(world, each, "plan", "-detailed-exitcode")
         failed = None

@@ -123,6 +123,20 @@ def test_ordinary_commits_leave_the_same_states(world):
     assert both.commits > 20
 
 
+def test_a_reviewed_plan_deploys_a_new_output_to_a_dependent(world):
+    tools.tool("terragrunt"), tools.tool("tofu")
+    world.write("root.hcl", local_root(world.tmp)).write("module/main.tf", MODULE)
+    declare(environments(world, "dev"), "dev/net", stack("old"))
+    declare(world, "dev/app", stack("app", "../net")).initialise("dev").reconcile()
+    declare(world, "dev/net", stack("new")).commit()
+    plan = world.tmp / "plan.json"
+    plan.write_text(world.plan("--preview").stdout)
+
+    world.reconcile("--plan", plan)
+
+    assert json.loads((world.tmp / "dev/app.tfstate").read_text())["outputs"]["value"]["value"] == ":app+:new"
+
+
 @pytest.mark.parametrize("consumer", ["dev", "prod"])
 def test_a_producer_is_torn_down_only_after_its_consumer_has_stopped_reading_it(world, consumer):
     tools.tool("terragrunt"), tools.tool("tofu")
