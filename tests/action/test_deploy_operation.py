@@ -92,7 +92,9 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert github.dispatch("nyl-operate", operation="reapply", environment="production", unit="app", reason="Rotate")
     assert live(world) == "v1"
 
-    assert (follow(github, result, "end the pause"), live(world)) == (True, "v3"), github.log
+    [digest] = re.findall(r"`environment: production`, `digests: (old=\S+)`", result)
+    assert github.dispatch("nyl-approve", environment="production", digests=digest), github.log
+    assert live(world) == "v3"
 
 
 def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):

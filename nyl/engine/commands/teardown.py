@@ -66,7 +66,7 @@ from nyl.state.model.documents import (
     EnvironmentRecord,
     Hold,
     LifecycleState,
-    Override,
+    SourceOverride,
     TeardownRequested,
 )
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
@@ -131,7 +131,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     """The command that continues the teardown. A reconcile would forget its options, and do other work too."""
     redeploy: CommandLine | None = None
     """The command that deploys the environment again."""
-    override: Override | None = None
+    override: SourceOverride | None = None
     """The environment's override once the interrupted runs are imported."""
 
     @cached_property

@@ -5,7 +5,7 @@ from msgspec import Struct
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.dead_runs import interrupted_reconciles
-from nyl.engine.rules.pauses import Move, Position, override_after
+from nyl.engine.rules.pauses import Move, SourcePosition, override_after
 from nyl.git.history import is_known_ancestor, precedes
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.snapshot import StateSnapshot
@@ -36,13 +36,13 @@ class SourceAncestry(Struct, frozen=True):
         return any(commit == tip or self.is_older(commit, tip) for tip in tips)
 
 
-def read_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> Position:
+def read_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:
     """Return the recorded position, advanced by any interrupted runs, such as a cancelled rollback."""
     # A preview's commit is always chosen, and no merge deploys it.
     if environment.is_preview:
-        return Position()
+        return SourcePosition()
     record = snapshot.environment_record
-    position = Position(record.source_commit if record else None, snapshot.override)
+    position = SourcePosition(record.source_commit if record else None, snapshot.override)
     ancestry = SourceAncestry(workspace, environment.source)
     for run in interrupted_reconciles(snapshot, workspace.clock.now()):
         move = Move(
@@ -54,5 +54,5 @@ def read_position(workspace: Workspace, environment: Environment, snapshot: Stat
             is_partial=True,
             promotion_sequence=snapshot.promotion_sequence,
         )
-        position = Position(move.commit, override_after(position, move, ancestry))
+        position = SourcePosition(move.commit, override_after(position, move, ancestry))
     return position

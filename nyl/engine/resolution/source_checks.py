@@ -48,7 +48,7 @@ from nyl.git.shallow import boundary
 from nyl.git.worktree.status import base_of
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.commit_message import OPERATION, has_source_override
-from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState, Override
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, LifecycleState, SourceOverride
 from nyl.state.model.snapshot import RunRef, StateSnapshot, former_names
 from nyl.state.store import StateStore
 
@@ -229,7 +229,7 @@ def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: Sta
     return tip
 
 
-def imported_record(ledger: Ledger, override: Override | None = None) -> EnvironmentRecord | None:
+def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
     """Return the environment's record at the last imported reconcile's commit, or None if unchanged."""
     record = ledger.snapshot.environment_record
     commits = _source_commits(ledger.takeover.runs)

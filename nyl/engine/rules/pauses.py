@@ -15,7 +15,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
-from nyl.state.model.documents import Override, Pause
+from nyl.state.model.documents import Pause, SourceOverride
 
 IS_PAUSED = Phrase("Automatic deployments are paused.")
 """A report replaces this sentence if the repository's workflows ignore a pause."""
@@ -31,11 +31,11 @@ class Ancestry(Protocol):
         """Return whether the branch that the environment follows contains a commit."""
 
 
-class Position(Struct, frozen=True):
+class SourcePosition(Struct, frozen=True):
     """An environment's deployed commit, and the override that is in effect."""
 
     commit: str | None = None
-    override: Override | None = None
+    override: SourceOverride | None = None
 
     @property
     def pause(self) -> Pause | None:
@@ -59,17 +59,17 @@ class Move(Struct, frozen=True):
     promotion_sequence: int = 0
 
 
-def override_after(before: Position, move: Move, ancestry: Ancestry) -> Override | None:
+def override_after(before: SourcePosition, move: Move, ancestry: Ancestry) -> SourceOverride | None:
     """Return the override that a reconcile records. An ordinary run reads `ancestry` only during a pause."""
     pause = before.pause
     if pause is not None and not _ends(pause, move, ancestry):
-        return Override(move.commit, pause.removed_commit, _continued(pause, move, ancestry))
+        return SourceOverride(move.commit, pause.removed_commit, _continued(pause, move, ancestry))
     if not move.is_chosen:
         return None
     ordinary = _last_ordinary_commit(before, ancestry)
     if pause is None and ordinary is not None and ancestry.is_older(move.commit, ordinary):
-        return Override(move.commit, ordinary, _started(ordinary, move))
-    return Override(move.commit, ordinary)
+        return SourceOverride(move.commit, ordinary, _started(ordinary, move))
+    return SourceOverride(move.commit, ordinary)
 
 
 def stops_job(pause: Pause, *, has_work: bool, resumed: str | None, promotion_sequence: int) -> bool:
@@ -166,7 +166,7 @@ def _started(removed: str, move: Move) -> Pause:
     return Pause(move.run, move.by, move.at, removed, move.commit, current, move.promotion_sequence)
 
 
-def _last_ordinary_commit(before: Position, ancestry: Ancestry) -> str | None:
+def _last_ordinary_commit(before: SourcePosition, ancestry: Ancestry) -> str | None:
     override = before.override
     if override is None:
         return before.commit

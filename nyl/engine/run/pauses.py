@@ -14,14 +14,14 @@ from nyl.engine.resolution.positions import SourceAncestry, read_position
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules import pauses as rules
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.state.model.documents import ObservedUnit, Override, Pause
+from nyl.state.model.documents import ObservedUnit, Pause, SourceOverride
 
 
 class PauseChange(Struct, frozen=True):
     """An environment's position before a reconcile, and the override that the reconcile records."""
 
-    before: rules.Position = rules.Position()
-    override: Override | None = None
+    before: rules.SourcePosition = rules.SourcePosition()
+    override: SourceOverride | None = None
     has_work: bool = False
     """Whether any unit differs from the source commit, even if the run cannot start it."""
 

@@ -427,7 +427,7 @@ class Pause(Document, frozen=True):
     extra: Data = {}
 
 
-class Override(Document, frozen=True):
+class SourceOverride(Document, frozen=True):
     """The record that --source has replaced the last ordinary deployment, which was at `ordinary_commit`."""
 
     source_commit: str
@@ -452,7 +452,7 @@ class EnvironmentRecord(Document, frozen=True):
     undeployed_units: tuple[str, ...] | None = None
     """The units that have yet to run for that promotion. None if there is none, or an earlier release applied it."""
     former_units: tuple[FormerUnit, ...] = ()
-    override: Override | None = None
+    override: SourceOverride | None = None
     """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.override` instead."""
 
 

@@ -23,11 +23,11 @@ from nyl.state.model.documents import (
     Observation,
     ObservationType,
     ObservedUnit,
-    Override,
     Pause,
     Producer,
     Provenance,
     Settled,
+    SourceOverride,
     StateRecord,
     UnitIdentity,
 )
@@ -85,7 +85,7 @@ class StateSnapshot(Struct, frozen=True):
         return record.settled if record.settled.receipts == receipts_digest(self.observed, record.ownership) else None
 
     @property
-    def override(self) -> Override | None:
+    def override(self) -> SourceOverride | None:
         """The environment's `override` field, unless an earlier nyl version has deployed another commit since."""
         record = self.environment_record
         if record is None or record.override is None or record.override.source_commit != record.source_commit:

@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.engine.rules.pauses import Move, Position, is_overtaken, override_after, stops_job
+from nyl.engine.rules.pauses import Move, SourcePosition, is_overtaken, override_after, stops_job
 
 PARENTS = {"v2": "v1", "v3": "v2", "v4": "v3", "hotfix": "v1", "feature": "v4"}
 
@@ -18,12 +18,12 @@ class Ancestry:
 
 def pause_after(history):
     """Play steps such as `v1:source:unit`. Each run is named after its index, and follows a promotion."""
-    position = Position()
+    position = SourcePosition()
     for index, step in enumerate(history.split()):
         commit, *options = step.split(":")
         flags = {"is_chosen": "source" in options, "is_pinned": "pin" in options, "is_partial": "unit" in options}
         move = Move(commit, str(index), "operator", Instant(0), promotion_sequence=index, **flags)
-        position = Position(commit, override_after(position, move, Ancestry()))
+        position = SourcePosition(commit, override_after(position, move, Ancestry()))
     return position.pause
 
 
@@ -62,7 +62,7 @@ def test_only_a_rollback_pauses_until_the_branch_is_deployed(history, expected):
 
 
 def test_an_ordinary_run_reads_no_history():
-    assert override_after(Position("v1"), Move("v2", "run", "operator", Instant(0)), ancestry=None) is None
+    assert override_after(SourcePosition("v1"), Move("v2", "run", "operator", Instant(0)), ancestry=None) is None
 
 
 @pytest.mark.parametrize(
