@@ -1,7 +1,7 @@
 """Record the compatibility fixture of a release, with a virtual environment that contains that release.
 
     scripts/tools --system
-    .venv/bin/python -m tests.compatibility.record 0.5.0 RELEASE_VENV
+    .venv/bin/python -m tests.compatibility.record 0.6.0 RELEASE_VENV
 
 For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
 run record_projects.py and record_signatures.py.
@@ -21,14 +21,12 @@ from typing import Any
 from tests.compatibility import record_ownership, record_unfinished
 from tests.compatibility.declarations import PASS_SMOKE, declare_environment, declare_unit
 from tests.compatibility.fields import document_fields, schema_fields
-from tests.compatibility.recording import recording
+from tests.compatibility.recording import posted_comment, recording
 from tests.compatibility.snapshot import FIXTURE, save, since, use_fixed_url
-from tests.support.actions.events import Event, pull_request, push
-from tests.support.actions.runner import ActionsRunner
+from tests.support.actions.events import pull_request, push
 from tests.support.faults.crashes import until
 from tests.support.servers.chart_server import ChartServer, chart_server
 from tests.support.servers.github_bodies import Pull
-from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.servers.image_registry import buildah_environment, image_registry
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.worlds.declarations import from_artifact, from_unit, resource
@@ -407,11 +405,13 @@ def record_destructions(world: World, states: StateServer, fixture: Path) -> Non
     world.unit("obsolete", labels=labels, teardown=["./scripts/obsolete.sh"]).unit("kept", labels=labels)
     world.initialise("replacing", "removing").reconcile("-e", "replacing", "-e", "removing")
     declare_unit(world, "OpenTofu", "disk", served_spec("disk", "disk", "2"), "replacing")
-    world.remove("units/obsolete.yaml").commit("Replace a disk and remove a unit")
+    world.remove("units/obsolete.yaml").commit("Replace a disk and remove a unit", push=False)
     head, base = world.git("rev-parse", "HEAD", "HEAD^").split()
     event = pull_request(head, head=head, base=base)
     comment = posted_comment(world, event, Pull(head_sha=head), environment="replacing removing", comment_key="plan")
     (fixture / "comment.md").write_text(comment)
+    # Merging first would mark both changes as already pending.
+    world.git("push", "-q", "origin", "HEAD:main")
     (fixture / "tfstate/disk.json").write_bytes(states.states["/reviewed/disk"])
     unseen = world.tmp / "unseen.json"
     unseen.write_text('{"environments": {}}')
@@ -481,18 +481,6 @@ def record_terragrunt(world: World, states: StateServer, fixture: Path) -> None:
     declare_unit(world, "OpenTofu", "wrapped", spec, "wrapped")
     world.initialise("wrapped").reconcile("-e", "wrapped")
     (fixture / "tfstate/wrapped.json").write_bytes(states.states["/reviewed/wrapped"])
-
-
-def posted_comment(world: World, event: Event, request: Pull, *, fails: bool = False, **inputs: str) -> str:
-    """Run the Action for an event, and return the comment that it posts on the pull request."""
-    with serve_github() as github:
-        github.pulls = [request]
-        api = {"GITHUB_API_URL": github.address}
-        runner = ActionsRunner(world.tmp, world.root, world.environ, event, variables=api)
-        run = runner.run_action(token=TOKEN, **inputs)
-        assert run.failed == fails, run.text
-        (comment,) = github.comments
-    return comment.body
 
 
 def record_interface(world: World, release: str) -> None:

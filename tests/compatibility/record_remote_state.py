@@ -1,15 +1,9 @@
 """Record a dependency that nyl derived from a `terraform_remote_state` block. See test_remote_state.py."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 from tests.compatibility.declarations import declare_environment, declare_unit
-from tests.compatibility.snapshot import FIXTURE
-from tests.support.servers.state_server import StateServer, state_server
+from tests.compatibility.proxied_states import SERVER, proxied_states, save_states
+from tests.compatibility.snapshot import FIXTURE, since
 from tests.support.worlds.world import World
-
-SERVER = "http://states.invalid"
-"""nyl matches only constant addresses, so OpenTofu reaches the state server's changing port as its HTTP proxy."""
 
 NETWORK = f"""\
 terraform {{
@@ -29,14 +23,6 @@ output "subnet" {{ value = data.terraform_remote_state.network.outputs.subnet }}
 """
 
 
-@contextmanager
-def proxied_states(world: World) -> Iterator[StateServer]:
-    """Serve the states under `SERVER` to a project's units."""
-    with state_server() as server:
-        world.environ["HTTP_PROXY"] = server.backend("")["address"]
-        yield server
-
-
 def record(world: World, release: str) -> None:
     """Deploy `app`, which reads the state of `network` and has no `dependsOn`, and save both states."""
     declare_environment(world, "dev")
@@ -46,5 +32,8 @@ def record(world: World, release: str) -> None:
         declare_unit(world, "OpenTofu", name, {"source": {"path": name}, "env": {"passthrough": ["HTTP_PROXY"]}})
     with proxied_states(world) as server:
         world.initialise().reconcile()
-    for name in modules:
-        (FIXTURE / release / f"remote-state/{name}.tfstate").write_bytes(server.states[f"{SERVER}/{name}"])
+        if release in since("0.6.0"):
+            # The next receipt of `network` refers to the first run in `outputsRun`.
+            world.write("network/main.tf", f"{NETWORK}# changes no output\n").commit("Add a comment")
+            assert world.reconcile().verdicts() == {"network": "executed", "app": "current"}
+    save_states(server, FIXTURE / release / "remote-state")

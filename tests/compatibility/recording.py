@@ -1,4 +1,4 @@
-"""Create the project in which a release's nyl writes a fixture."""
+"""Run a release's nyl in the project from which a fixture is recorded."""
 
 import os
 import tempfile
@@ -7,6 +7,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.compatibility.snapshot import FIXTURE, REMOTE_URL
+from tests.support.actions.events import Event
+from tests.support.actions.runner import ActionsRunner
+from tests.support.servers.github_bodies import Pull
+from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.world import World
 
 _FIXED_HOST_NAME = "import os\nname = os.uname()\nos.uname = lambda: os.uname_result((name[0], 'runner', *name[2:]))\n"
@@ -26,3 +30,15 @@ def recording(release: str, venv: Path) -> Iterator[World]:
     for file in filter(Path.is_file, (FIXTURE / release).rglob("*")):
         assert directory not in file.read_text(), file
         assert str(venv) not in file.read_text(), file
+
+
+def posted_comment(world: World, event: Event, request: Pull, *, fails: bool = False, **inputs: str) -> str:
+    """Run the Action for an event, and return the comment that it posts on the pull request."""
+    with serve_github() as github:
+        github.pulls = [request]
+        api = {"GITHUB_API_URL": github.address}
+        runner = ActionsRunner(world.tmp, world.root, world.environ, event, variables=api)
+        run = runner.run_action(token=TOKEN, **inputs)
+        assert run.failed == fails, run.text
+        (comment,) = github.comments
+    return comment.body

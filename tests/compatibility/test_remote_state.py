@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.record_remote_state import NETWORK, SERVER, proxied_states
+from tests.compatibility.proxied_states import SERVER, proxied_states, restore_states
+from tests.compatibility.record_remote_state import NETWORK
 from tests.compatibility.snapshot import FIXTURE, restore, since
 from tests.support.servers.state_server import StateServer
 from tests.support.tools import tofu
@@ -24,8 +25,7 @@ def world(tmp_path: Path, release: str) -> World:
 def states(world: World, release: str) -> Iterator[StateServer]:
     tofu()
     with proxied_states(world) as server:
-        for file in (FIXTURE / release / "remote-state").glob("*.tfstate"):
-            server.states[f"{SERVER}/{file.stem}"] = file.read_bytes()
+        restore_states(server, FIXTURE / release / "remote-state")
         yield server
 
 

@@ -1,8 +1,11 @@
 """A release's reports and pull request comments are still read. A destruction that they showed counts as reviewed."""
 
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 
-from tests.compatibility.snapshot import FIXTURE, since, use_fixed_url
+from tests.compatibility.snapshot import FIXTURE, restore, since, use_fixed_url
 from tests.support.actions.events import push
 from tests.support.actions.runner import ActionsRunner
 from tests.support.servers.github_bodies import Pull
@@ -39,33 +42,54 @@ def test_a_shown_file_allows_its_destruction(world: World, release: str, environ
     world.nyl("status", "-e", environment)
 
 
-@since_0_2
-def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
-    merged, plan = world.git("rev-parse", "HEAD"), FIXTURE / release / f"shown/{environment}-plan.json"
+def deploy_merge(world: World, environment: str, comment: Path, plan: Path) -> str:
+    """Deploy the last commit as the merge of a pull request with a plan comment, and return the job's log."""
+    merged = world.git("rev-parse", "HEAD")
     inputs = {"environment": environment, "plan_file": str(plan), "require_review": "true", "allow_teardown": "true"}
-
     with serve_github() as github:
         github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
-        github.comment((FIXTURE / release / "comment.md").read_text())
+        github.comment(comment.read_text())
         api = {"GITHUB_API_URL": github.address}
-        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api)
-        run = runner.run_action(token=TOKEN, command="reconcile", **inputs)
+        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api, is_warm=True)
+        return runner.run_action(token=TOKEN, command="reconcile", **inputs).text
 
-    assert "The plan comment of #7 showed destructive changes" in run.text
+
+@since_0_2
+def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
+    fixture = FIXTURE / release
+
+    log = deploy_merge(world, environment, fixture / "comment.md", fixture / f"shown/{environment}-plan.json")
+
+    assert "The plan comment of #7 showed destructive changes" in log
     world.nyl("status", "-e", environment)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.6.0"))
+def test_a_plan_comment_allows_no_teardown_that_it_marked_as_pending(tmp_path: Path, release: str) -> None:
+    fixture = FIXTURE / release / "pending"
+    world = restore(tmp_path, f"{release}/pending")
+    use_fixed_url(world)
+
+    log = deploy_merge(world, "dev", fixture / "comment.md", fixture / "plan.json")
+
+    assert "does not count for pushed: its changes were already pending" in log
+    assert world.ran() == ["proposed"]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", since("0.3.0"))
 def test_a_result_comment_is_kept_next_to_that_of_a_later_run(world: World, release: str) -> None:
     merged = world.git("rev-parse", "HEAD")
+    recorded_run = push(merged)
+    later_run = replace(recorded_run, run_id=recorded_run.run_id + 1)
     released = (FIXTURE / release / "result-comment.md").read_text()
 
     with serve_github() as github:
         github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
         github.comment(released)
         api = {"GITHUB_API_URL": github.address}
-        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api, is_warm=True)
+        runner = ActionsRunner(world.tmp, world.root, world.environ, later_run, variables=api, is_warm=True)
         runner.run_action(token=TOKEN, command="reconcile", environment="commented", comment="always")
 
     earlier, later = github.comments
