@@ -5,11 +5,11 @@ import pytest
 from tests.scenarios.team.histories import NAMED, parse, play
 
 SETTLING = {
-    "unrelated-merge": "follow approve",
-    "quick-merges": "approve",
-    "gate-after-revert": "",
-    "removed-unit": "follow approve follow approve",
-    "revert-after-rollback": "approve",
+    "readme-in-module": "follow approve",
+    "replaced-database": "approve",
+    "restored-volume": "follow approve",
+    "fix-after-rollback": "follow approve",
+    "late-rollback": "reconcile",
     "promotion-after-rollback": "follow follow",
 }
 """The steps that the team needs after each history to get `main` deployed."""
