@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.environment import QUICK_PATH, TOOLS
-from tests.support.process.go_tools import collect_less_garbage
+from tests.support.process.go_tools import speed_up_go_tools
 from tests.support.servers.kube_api import KubeApi, kube_api_server
 from tests.support.suites import SUITES, suite_of, suites_in
 
@@ -23,7 +23,7 @@ os.environ.pop("RUNNER_DEBUG", None)  # a job with debug logging would make nyl 
 
 # Collection creates a million objects that live until exit. By default, Python scans them for cycles again and again.
 gc.set_threshold(50_000)
-collect_less_garbage()
+speed_up_go_tools()
 
 _ANYWHERE = settings(deadline=None, database=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("nyl", _ANYWHERE, max_examples=40, derandomize=True)

@@ -274,10 +274,10 @@ def main() -> None:
     _import_everything()
     if Path(nyl.__file__).resolve().parents[1] == Path(__file__).resolve().parents[3]:
         # These shortcuts use internals of the working tree's nyl.
-        from tests.support.process.go_tools import collect_less_garbage
+        from tests.support.process.go_tools import speed_up_go_tools
 
         _fill_caches()
-        collect_less_garbage()
+        speed_up_go_tools()
     gc.enable()
     gc.collect()
     gc.freeze()
