@@ -103,8 +103,8 @@ def trace_error(message: str, label: str = "") -> None:
     from nyl.core.masking import MASK
 
     text = _masked(message, _masker())
-    # Unlike an argument, a message continues after the value.
-    text = re.sub(rf"(?i)({_ASSIGNMENT} *|(?<![\w-]){_OPTION} +){_VALUE}", rf"\1{MASK}", text)
+    # Unlike an argument, a message continues after the value. "secrets: " is prose, and precedes a cause.
+    text = re.sub(rf"(?i)(?!secrets: )({_ASSIGNMENT} *|(?<![\w-]){_OPTION} +){_VALUE}", rf"\1{MASK}", text)
     write(f"error {label}: {text}" if label else f"error: {text}")
 
 

@@ -21,7 +21,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.process.cancellation import CANCELLING_SIGNALS
 from nyl.core.process.supervision import group_is_alive, signal_group, start_detached
 from nyl.core.structs import replace
-from nyl.core.tracing import trace_command, trace_error
+from nyl.core.tracing import trace_command
 from nyl.git.refs import without_credentials
 
 if TYPE_CHECKING:
@@ -194,11 +194,7 @@ class Gateway(Struct, frozen=True):
         except BaseException:
             stop(process)
             raise
-        errors = without_credentials(stderr.decode(errors="replace").strip())
-        # Many callers only test the exit code. A query that answers "no" prints nothing.
-        if code != 0 and errors:
-            trace_error(f"git failed: {errors}")
-        return GitResult(code, stdout, errors)
+        return GitResult(code, stdout, without_credentials(stderr.decode(errors="replace").strip()))
 
 
 def gitpython_commands(run: Callable[..., object]) -> "Git":

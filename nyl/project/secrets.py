@@ -15,7 +15,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.text import text_problem
 from nyl.core.tool_result import NOT_ON_PATH, UNREADABLE_SECRETS, ExitCodeError
-from nyl.core.tracing import untraced_errors
 from nyl.project.config import SecretsConfig, SecretsProviderKind
 
 if TYPE_CHECKING:
@@ -218,8 +217,7 @@ def secret_values(data: bytes, what: str) -> dict[str, str]:
     if _DOTENV.match(data):
         return _dotenv_values(data, what)
     try:
-        with untraced_errors():  # the parser quotes the text, which no masker knows yet
-            documents = load_documents(data, "secrets", keep_spelling=True)
+        documents = load_documents(data, "secrets", keep_spelling=True)
     except NylError as error:
         location = error.diagnostic.location
         line = f", line {location.line}," if location and location.line else ""

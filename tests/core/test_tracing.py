@@ -6,15 +6,19 @@ from pathlib import Path
 import pytest
 
 from nyl.core import tracing
+from nyl.core.clock import SystemClock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, NylErrors
 from nyl.core.masking import Masker
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.supervision import ToolCall
 from nyl.core.process.tools import run_tool
+from nyl.core.yaml.io import load_documents
 from nyl.git.process import Gateway
-from nyl.project.secrets import secret_values
+from nyl.git.remote.network import NetworkCommand, run_network_command_once
+from nyl.git.repository import Repository
 from nyl.units.publication.kubectl import QueryFailed
+from tests.support.worlds.world import World
 
 
 @pytest.fixture
@@ -61,10 +65,11 @@ def test_a_discarded_error_is_traced_once(lines):
     assert lines == ["error NYL-SECRET-UNAVAILABLE: No key.", "error: connection refused"]
 
 
-def test_a_failed_git_command_is_traced_with_its_cause(lines, tmp_path):
-    git = Gateway.from_environ(os.environ)
-    git.run(["config", "no.such"], tmp_path)
-    git.run(["ls-remote", "missing"], tmp_path)
+def test_only_a_network_command_is_traced_with_its_output(lines, tmp_path):
+    world = World(tmp_path)
+    repository = Repository.discover(world.root, world.environ, SystemClock())
+    repository.git("cat-file", "-p", "missing")
+    run_network_command_once(repository, NetworkCommand(["ls-remote", "missing"], "list the refs"))
     [error] = [line for line in lines if line.startswith("error")]
     assert "'missing' does not appear to be a git repository" in error
 
@@ -79,6 +84,7 @@ def test_a_failed_git_command_is_traced_with_its_cause(lines, tmp_path):
         ("secret_key=abc is wrong", "secret_key=*** is wrong"),
         ('{"password": "a b"} is wrong', '{"password": ***} is wrong'),
         ("Authorization: Bearer abc is wrong", "Authorization: *** is wrong"),
+        ("Cannot read secrets: a.yaml", "Cannot read secrets: a.yaml"),
         ("github-token is empty", "github-token is empty"),
     ],
 )
@@ -92,8 +98,9 @@ def test_errors_are_masked(lines, message, expected):
 
 
 @pytest.mark.parametrize("text", [b"key: *hunter22", b"key: !hunter22 x"])
-def test_an_invalid_secrets_file_is_not_quoted(lines, text):
+def test_invalid_yaml_is_located_but_not_quoted(lines, text):
     with pytest.raises(NylError):
-        secret_values(text, "secrets.yaml")
+        load_documents(text, "logins.yaml")
     [line] = lines
+    assert "logins.yaml:1" in line
     assert "hunter22" not in line

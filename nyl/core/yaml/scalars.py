@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
+from nyl.core.tracing import trace_error, untraced_errors
 
 _NULL_OR_BOOLEAN: dict[str, Any] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
@@ -39,7 +40,10 @@ class YamlError(NylError):
 
     def __init__(self, location: Location, reason: str, fix: str, *, unsupported: bool = False) -> None:
         problem = "uses unsupported YAML" if unsupported else "is not valid YAML"
-        super().__init__(Code.YAML_INVALID, f"{location} {problem}: {reason}.", fix, location=location)
+        # The reason quotes the document, which can contain a password that no masker knows.
+        with untraced_errors():
+            super().__init__(Code.YAML_INVALID, f"{location} {problem}: {reason}.", fix, location=location)
+        trace_error(f"{location} {problem}.", Code.YAML_INVALID.value)
         self.reason = reason
 
 

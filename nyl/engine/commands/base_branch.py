@@ -9,6 +9,7 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
+from nyl.core.tracing import trace_error
 from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.discovery.unplanned_roots import ChangedFiles, deleted_root_warnings, unplanned_root_warnings
@@ -266,7 +267,8 @@ class _Comparison:
                 else:
                     return _Origin.BASE  # the environment does not follow the base branch, so both deploy this commit
             elif before.source.promotion_path:
-                return _Origin.UNKNOWN  # only the state has the promoted commit
+                trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
+                return _Origin.UNKNOWN
             else:
                 revision = before.source.commit or before.source.revision or self._base
                 base_commit = SourceRemote(workspace).revision(revision)
@@ -307,6 +309,7 @@ class _Comparison:
         if len(trees) == 1:
             return _Origin.BASE
         if row.input_values is None and (unit.references or unit.promotions):
+            trace_error(f"Cannot compare {new.name}/{row.unit}, because its inputs are not known yet.")
             return _Origin.UNKNOWN
         values = row.input_values or {}
         try:

@@ -13,6 +13,7 @@ from nyl.core.clock import NETWORK, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, NylErrors
 from nyl.core.structs import replace
+from nyl.core.tracing import trace_error
 from nyl.git.process import DEFAULT_TIMEOUT, TIMED_OUT, GitResult
 from nyl.git.remote.stalls import TOO_SLOW, StallDetector, without_progress
 from nyl.git.repository import Repository
@@ -103,6 +104,9 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
             watch=lambda stderr: is_cancelled() or is_overdue() or detector.is_stalled(stderr),
         )
         result = replace(result, stderr=without_progress(result.stderr), packets=detector.packets())
+    # Many callers only test the exit code. Local commands are not traced, because they can quote a filter's password.
+    if result.code != 0 and result.stderr:
+        trace_error(f"git {step.command[0]} failed: {result.stderr}")
     if result.code == TIMED_OUT and is_cancelled():
         return replace(result, code=CANCELLED)
     if result.code != 0 and TOO_SLOW in result.stderr:

@@ -209,13 +209,16 @@ class ApplicationDocument(Struct, frozen=True):
 def read_applications(data: bytes, file: str) -> list[ApplicationDocument]:
     """Return the Applications and ApplicationSets in a file. Raises NYL-YAML-INVALID and NYL-MANIFEST-INVALID."""
     manifests = read_manifests(_decoded(data), file, on_duplicate=lambda _key, _line: None)
-    generated = NotConvertible("Only Argo CD can expand an ApplicationSet.", FROM_CLUSTER)
-    problems = {APPLICATION: None, APPLICATION_SET: generated}
-    return [
-        ApplicationDocument(item.value, Location(file, item.line), problems[kind])
-        for item in manifests
-        if (kind := kind_of(item.value)) in problems
-    ]
+    documents = []
+    for item in manifests:
+        location = Location(file, item.line)
+        kind = kind_of(item.value)
+        if kind == APPLICATION:
+            documents.append(ApplicationDocument(item.value, location))
+        elif kind == APPLICATION_SET:
+            problem = NotConvertible("Only Argo CD can expand an ApplicationSet.", FROM_CLUSTER)
+            documents.append(ApplicationDocument(item.value, location, problem))
+    return documents
 
 
 def find_applications(tree: WholeTree, directory: str, excluded: Collection[str]) -> list[ApplicationDocument]:

@@ -148,15 +148,17 @@ class TrialRendering(Struct, frozen=True, dict=True):
         if self.is_own(url) and revision.removeprefix("refs/heads/") in self._worktree_revisions:
             return Checkout(self.session.tree)
         fix = "pin `targetRevision` to a tag or full commit ID, or run `nyl discover` in a clone of that branch"
-        unpinned = NotConvertible(f"It follows {revision or 'HEAD'} of {url}, which is not checked out here.", fix)
+        unpinned = f"It follows {revision or 'HEAD'} of {url}, which is not checked out here."
         if revision in ("", "HEAD", "main", "master"):
-            raise unpinned
+            raise NotConvertible(unpinned, fix)
         git = self.session.git_files
         title = f"the source {url}"
         try:
             commit = pinned_commit(git, chart_reference(f"git+{url}", "", revision), title)
         except NylError as error:
-            raise unpinned if error.diagnostic.code is Code.CHART_UNPINNED else error from None
+            if error.diagnostic.code is Code.CHART_UNPINNED:
+                raise NotConvertible(unpinned, fix) from None
+            raise
         return Checkout(git.tree(url, commit, title), url)
 
     def _build(self, directory: str, files: Mapping[str, bytes]) -> dict[str, Any]:
