@@ -16,8 +16,9 @@ def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
     waiting = team.runs.having(State.WAITING)
     deployed = team.oracle.deployed
     # An early rollback leaves more steps that could undo it.
-    urgency = 4 if wants_rollback and not team.oracle.rollbacks else 1
-    rollbacks = {"dev": 1.5 * urgency, "prod": 2 * urgency**2}
+    is_urgent = wants_rollback and not team.oracle.rollbacks
+    urgency = 10 if is_urgent else 1
+    rollbacks = {"dev": 40, "prod": 200} if is_urgent else {"dev": 1.5, "prod": 2}
     may_roll_back = wants_rollback and not any("revision" in run.form for run in waiting)
     options = [
         (True, {f"ship:{change}": 5, f"push:{change}": 3, f"bot:{change}": 1.5}),

@@ -42,6 +42,7 @@ NAMED = {
     "gate-after-rollback-in-dev": "push:release rollback:dev approve",
     "late-rollback": "push:release approve rollback:prod push:release approve approve",
     "promotion-after-rollback": "promoted push:release promote rollback:prod promote",
+    "rollback-of-both": "promoted push:add promote rollback:dev follow rollback:prod follow",
     "promotion-after-rollback-in-dev": "promoted push:release rollback:dev promote",
 }
 

@@ -219,11 +219,11 @@ class Runs:
     def _shown_as_deployed(self, run: Run) -> set[str]:
         """Return the environments that must match the commit of a run that has not failed."""
         environments = set()
-        if run.workflow in ("nyl-reconcile", "nyl-approve"):
-            environments = {*self._project.following, run.environment or "dev"} - run.overtaken
-            environments -= set(run.form.get("skip", "").split())
-        elif run.workflow == "nyl-promote" or "revision" in run.form:
+        # A promoted environment has no stage, so even `nyl-approve` deploys nothing else.
+        if "revision" in run.form or (self._project.is_promoted and run.environment == "prod"):
             environments = {run.environment}
+        elif run.workflow in ("nyl-reconcile", "nyl-approve"):
+            environments = set(self._project.following) - run.overtaken - set(run.form.get("skip", "").split())
         if run.state is State.WAITING:
             environments.discard("prod")
         return environments
