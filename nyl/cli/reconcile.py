@@ -61,9 +61,9 @@ if TYPE_CHECKING:
     "--reapply", is_flag=True, help="Run the units selected with --unit even if they are up to date. Requires --reason."
 )
 # Only the Action passes these three. See `JobLimits`.
-@click.option("--obey-pause", is_flag=True, hidden=True)
-@single_option("--resume-pause", hidden=True)
-@single_option("--planned-against", hidden=True)
+@click.option("--obey-pause", is_flag=True, hidden=True, help="Stop if a rollback has paused the environment.")
+@single_option("--resume-pause", hidden=True, help="End the pause that the given run started.")
+@single_option("--planned-against", hidden=True, help="Stop if another commit has replaced this one.")
 @reason_option
 @author_option
 @wait_lease_option

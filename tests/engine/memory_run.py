@@ -15,6 +15,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.removal.teardowns import LifecycleWork
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.run.conclusion import Conclusion
+from nyl.engine.run.pauses import PauseChange
 from nyl.engine.run.run import Run
 from nyl.project.config import ProjectConfig
 from nyl.state.model.snapshot import Landed
@@ -39,6 +40,7 @@ class MemoryRun(ReconcileRun):
         self._request = ReconcileRequest(Selection((prepared.name,)))
         self._outcome, self._warnings = RunOutcome(), []
         self._logs = self._plan = self._rotations = None
+        self._pausing = PauseChange()
         self._invocation = SimpleNamespace(load_policies=lambda: None)
         session.snapshot = resolver.ledger.snapshot
         self._transaction = SimpleNamespace(lease=lambda: nullcontext(session))
