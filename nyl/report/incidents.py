@@ -47,7 +47,7 @@ def follow_up(incident: Incident) -> str:
     """Return the sentence that follows a rollback which the next ordinary run would undo, or ''."""
     if not any(step.has("source") for step in incident.rollback):
         return ""
-    return f"`--source` applies to one run, so before the next one, merge a fix or {safe_revert(incident)}."
+    return f"A plain reconcile undoes the rollback until its source has a fix or {safe_revert(incident)}."
 
 
 def next_merge_advice(incident: Incident, *, pauses: bool) -> list[str]:

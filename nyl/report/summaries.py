@@ -64,6 +64,8 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
         if set(words) <= {"unchanged", *_STUCK}:
             advice = f"Run {_inspect('status', sections, local='--local' in options)} to see how to continue."
             return _summary(headline, "yellow", advice, alert)
+    if command == "reconcile" and any(each.pause and each.source == each.pause.removed_commit for each in sections):
+        return _summary(headline, "yellow", "This commit was rolled back. Plan a fix or a revert instead.", alert)
     if command is None:
         return _summary(headline, None, "Merge the branch to apply it.", alert)
     if any(has_policy_result(unit, "skipped", "deny", "approval") for section in sections for unit in section.units):

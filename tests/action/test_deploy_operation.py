@@ -72,7 +72,7 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
 
     assert (live(world), github.gates) == ("v1", ["production"])
     assert "The rollback pauses automatic deployments" in comment
-    assert "was rolled back, and its automatic deployments are paused" in summary(github)
+    assert "production was rolled back from" in summary(github)
     release(world, "v2").commit(push=False)
     assert (github.merge(), live(world)) == (True, "v2"), github.log
 
@@ -92,6 +92,8 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert github.dispatch("nyl-operate", operation="reapply", environment="production", unit="app", reason="Rotate")
     assert live(world) == "v1"
 
+    assert result.count("`environment: production`") == 1
+    assert result.index("`old` will be torn down") < result.index("`digests:")
     [digest] = re.findall(r"`environment: production`, `digests: (old=\S+)`", result)
     assert github.dispatch("nyl-approve", environment="production", digests=digest), github.log
     assert live(world) == "v3"

@@ -24,6 +24,7 @@ from nyl.engine.rules.deployment import (
     waiting_units,
     was_held,
 )
+from nyl.engine.rules.pauses import Ancestry, is_rolled_back
 from nyl.engine.rules.rollbacks import RollbackTarget
 from nyl.state.model.commit_message import (
     ENVIRONMENT,
@@ -35,7 +36,7 @@ from nyl.state.model.commit_message import (
     parse_transition,
     unit_results,
 )
-from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit, Pause
 from nyl.state.model.snapshot import environment_names
 from nyl.state.storage import codec
 
@@ -59,11 +60,18 @@ class RecordedRun(Struct, frozen=True):
         """The commit that the run deployed."""
         return self.record.source_commit
 
+    @property
+    def pause(self) -> Pause | None:
+        """The pause that the run left in effect. An earlier nyl version copies the override of another commit."""
+        override = self.record.override
+        return override.pause if override and override.source_commit == self.source_commit else None
+
 
 class DeploymentHistory:
     """An environment's recorded runs. Reading them deepens a shallow clone, and can raise NylError."""
 
-    def __init__(self, states: SettledStates, past_results: PastResults) -> None:
+    def __init__(self, states: SettledStates, past_results: PastResults, ancestry: Ancestry) -> None:
+        self._ancestry = ancestry
         self._states = states
         self._past_results = past_results
         self._snapshot = states.snapshot
@@ -88,12 +96,20 @@ class DeploymentHistory:
             return True
         return next(islice(self._states.desired, _SEARCHED_COMMITS, None), None) is None
 
-    def last_complete(self, suspects: Set[str]) -> RecordedRun | None:
+    def last_complete(self, suspects: Set[str], pause: Pause | None) -> RecordedRun | None:
         """Return the newest run without a failure that left the `suspects` deployed, or every unit if there are none.
 
-        Another unit that waited or was not selected is no reason to undo the deployments since.
+        Another unit that waited or was not selected is no reason to undo the deployments since. A commit that was
+        rolled back is skipped. `pause` is the current one, which the history may not record yet.
         """
-        return next((run for run in self._runs() if self._is_complete(run, suspects)), None)
+        pauses = {pause.run: pause} if pause else {}
+        for run in self._runs():
+            if run.pause is not None:
+                pauses[run.pause.run] = run.pause
+            is_removed = any(is_rolled_back(run.source_commit, each, self._ancestry) for each in pauses.values())
+            if not is_removed and self._is_complete(run, suspects):
+                return run
+        return None
 
     def unfinished_rollback(self) -> RecordedRun | None:
         """Return the run that the latest one returned to after a failure, if it left a unit of that version waiting."""

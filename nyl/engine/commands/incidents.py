@@ -15,6 +15,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.promotion.states import SettledStates
+from nyl.engine.resolution.positions import SourceAncestry
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.deployment import failed_executions, retried_units
 from nyl.engine.rules.ledger import Ledger
@@ -22,7 +23,7 @@ from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback
 from nyl.project.resources import Environment
 from nyl.project.sops_files import SopsFile
 from nyl.project.units import is_forward_only
-from nyl.state.model.documents import Condition, ConditionState
+from nyl.state.model.documents import Condition, ConditionState, Pause
 from nyl.units.driver import RecoveryPolicy
 
 _WITHOUT_WORK = {
@@ -53,14 +54,15 @@ def with_incident(
     if environment.is_preview:
         return section
     states = SettledStates(invocation.states.store(environment), ledger.snapshot)
-    history = DeploymentHistory(states, partial(_past_results, invocation, environment))
+    ancestry = SourceAncestry(invocation.workspace, environment.source)
+    history = DeploymentHistory(states, partial(_past_results, invocation, environment), ancestry)
     failing = _failing_units(ledger, section)
     suspects = _suspected_units(prepared, ledger, failing)
     forward_only = sorted(name for name, unit in prepared.units.items() if is_forward_only(unit.rendered.spec))
     incident = Incident(attempted or str(section.source), needs_import=needs_import, forward_only=tuple(forward_only))
     try:
         incident = replace(incident, attempted=attempted or history.attempted_commit() or incident.attempted)
-        incident, run = _find_run(history, incident, failing, suspects, has_failed=has_failed)
+        incident, run = _find_run(history, incident, failing, suspects, section.pause, has_failed=has_failed)
         target = None if run is None else history.target(run, failing)
         if run and invocation.workspace.config.secrets.uses_sops:
             file = SecretsFile(invocation.workspace, prepared.name).current
@@ -74,15 +76,24 @@ def with_incident(
 
 
 def _find_run(
-    history: DeploymentHistory, incident: Incident, failing: Set[str], suspects: Set[str], *, has_failed: bool
+    history: DeploymentHistory,
+    incident: Incident,
+    failing: Set[str],
+    suspects: Set[str],
+    pause: Pause | None,
+    *,
+    has_failed: bool,
 ) -> tuple[Incident, RecordedRun | None]:
     """Return the deployment to restore, and the incident with the facts that the history adds."""
     if run := history.unfinished_rollback():
         incident = replace(incident, attempted=history.failed_commit(run) or incident.attempted, is_unfinished=True)
     elif has_failed or failing:
-        run = history.last_complete(suspects)
+        run = history.last_complete(suspects, pause)
     if run is None:
         return replace(incident, is_first=has_failed and history.was_read_whole()), None
+    if pause and has_failed and run.pause is None and run.source_commit == incident.attempted:
+        # The rollback itself failed, so the way back is to repeat it.
+        return replace(incident, is_unfinished=True), run
     # A rollback skips a forward-only unit, whose retry remains open even if nothing else is left to restore.
     has_work = incident.is_unfinished or history.started_after(run).difference(incident.forward_only)
     if not (has_failed or has_work):

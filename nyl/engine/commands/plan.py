@@ -63,6 +63,7 @@ from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
+from nyl.engine.rules.pauses import deferred
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import (
@@ -248,6 +249,9 @@ class Planner(Struct, dict=True):
             *credential_warnings(self.invocation, survey, units, plan_diagnostics),
             *(each for each in withheld_warnings(self.invocation, survey, units) if each not in plan_diagnostics),
         )
+        pause = survey.pausing.before.pause
+        if pause is not None and prepared.source.commit == pause.removed_commit:
+            diagnostics = tuple(deferred(each, name) for each in diagnostics)
         return EnvironmentReport(
             name,
             tuple(self._explain(survey, row) for row in units),
@@ -265,11 +269,11 @@ class Planner(Struct, dict=True):
             is_new=name in self.uninitialized,
             promoted_instead_of_head=bool(prepared.source.promotion) and commit != self.invocation.workspace.head,
             bypasses_promotion=bool(prepared.source.override and prepared.environment.source.promotion_path),
-            is_rollback=prepared.source.is_promoted_rollback,
+            is_rollback=prepared.source.is_promoted_rollback or survey.pausing.is_rollback,
             assumes=self.assumed.command if self.assumed else None,
             redeploy=redeploy_command(prepared.environment, survey.snapshot),
             shipments=self._shipments(survey, units),
-            pause=survey.pausing.before.pause,
+            pause=pause,
             replaces=survey.pausing.before.commit if prepared.source.override else None,
         )
 

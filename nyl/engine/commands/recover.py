@@ -258,6 +258,9 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
 
 def _is_reverted(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> bool:
     """Return whether the commit of the next reconcile undoes the unfinished change, and runs the unit."""
+    # A paused environment continues with its rollback, not with its source.
+    if snapshot.pause is not None:
+        return False
     document = snapshot.desired[unit]
     observed = snapshot.observed.get(unit)
     succeeded = last_success(document, observed)

@@ -33,14 +33,14 @@ from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
-from nyl.engine.rules.pauses import keeping_rollback, pause_warning
+from nyl.engine.rules.pauses import deferred, keeping_rollback, pause_warning, resume_step
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT, has_source_override
-from nyl.state.model.documents import ObservedUnit
+from nyl.state.model.documents import ObservedUnit, Pause
 from nyl.state.model.lease import dead_runs as ended_runs
 from nyl.state.model.lease import unrecorded_breaks
 from nyl.state.model.snapshot import StateSnapshot
@@ -144,10 +144,10 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     units = tuple(_with_assumption(unit) if unit.unit in assumed else unit for unit in report.units)
     if revision is None:
         with suppress(NylError):  # The comparison may fetch history, and a warning must not fail the command.
-            notices += keeping_rollback(survey.secret_warnings(), name, pause)
+            notices += tuple(survey.secret_warnings())
+    report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
     if pause is not None:
-        notices += (pause_warning(name, pause),)
-    report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics), pause=pause)
+        report = _with_pause(survey, report, pause)
     # The commands of a rollback would not apply to a past state.
     if revision is not None:
         return report
@@ -160,6 +160,20 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     return with_incident(
         invocation, prepared, survey.ledger, report, interrupted, needs_import=bool(runs.left), has_failed=has_failed
     )
+
+
+def _with_pause(survey: Survey, report: EnvironmentReport, pause: Pause) -> EnvironmentReport:
+    """Add the alert. Repairs use the deployed commit, and the source's own changes wait for the end of the pause."""
+    name = report.environment
+    waiting = {unit.unit for unit in report.units if unit.verdict is UnitState.AWAITING_APPROVAL}
+    waiting |= {entry.unit for entry in report.leaving}
+    diagnostics = [pause_warning(name, pause, resume_step(survey.prepared.environment))]
+    for problem in report.diagnostics:
+        if problem.unit in waiting or problem.code is Code.PLAN_UNITS_LEAVING:
+            diagnostics.append(deferred(problem, name))
+        else:
+            diagnostics.append(keeping_rollback(problem, name, pause, survey.snapshot.desired))
+    return replace(report, diagnostics=tuple(diagnostics), pause=pause)
 
 
 def _has_failed(survey: Survey, report: EnvironmentReport) -> bool:
@@ -284,6 +298,9 @@ def _with_assumption(unit: UnitReport) -> UnitReport:
 
 def _with_context(survey: Survey, unit: UnitReport) -> UnitReport:
     """Add a unit's last run, and the producers that it waits for."""
+    if unit.stop and survey.snapshot.pause:
+        # A failed rollback looks like a reverted change, because the source still matches the unit's receipt.
+        unit = replace(unit, stop=replace(unit.stop, is_reverted=False))
     if unit.verdict is UnitState.BLOCKED and unit.unit in survey.resolutions and only_waits(survey, unit.unit):
         unit = with_wait(survey, unit)
     observed = survey.ledger.observed_of(unit.unit)

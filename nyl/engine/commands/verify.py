@@ -140,6 +140,7 @@ class _Verification:
                 landed, results = self._write(results)
             except NylError as error:
                 write_errors = error.about(environment=self._name).diagnostics
+        environment = self._workspace.worktree.environments[self._name]
         report = EnvironmentReport(
             self._name,
             results.units,
@@ -151,9 +152,9 @@ class _Verification:
             diagnostics=(*results.warnings, *self._diagnostics(results, snapshot), *write_errors),
             exit_hints=(Exit.FAILED,) if results.unconfirmed else (),
             attestations=results.attestations,
-            redeploy=redeploy_command(self._workspace.worktree.environments[self._name], snapshot),
+            redeploy=redeploy_command(environment, snapshot),
         )
-        return report if snapshot.pause is None else with_pause(report, snapshot.pause)
+        return report if snapshot.pause is None else with_pause(report, environment, snapshot.pause, snapshot.desired)
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
         reports = self._undeployed(snapshot)

@@ -21,7 +21,7 @@ from nyl.engine.rules.attestations import driver_results, merge_results, upstrea
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, observation_of
 from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.pauses import keeping_rollback, pause_warning, resume_step
-from nyl.project.resources import DriftRepair
+from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.attestations import AttestationResult, Attestations, Subject, declared_names, document_for
 from nyl.state.model.documents import (
@@ -293,11 +293,13 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
     )
 
 
-def with_pause(section: EnvironmentReport, pause: Pause) -> EnvironmentReport:
+def with_pause(
+    section: EnvironmentReport, environment: Environment, pause: Pause, recorded: Mapping[str, DesiredUnit]
+) -> EnvironmentReport:
     """Add the alert of a paused environment, and make the repairs use its commit instead of undoing the rollback."""
     name = section.environment
-    diagnostics = keeping_rollback(section.diagnostics, name, pause)
-    fix = resume_step(name)
+    diagnostics = [keeping_rollback(each, name, pause, recorded) for each in section.diagnostics]
+    fix = resume_step(environment)
     if pause.current_commit is not None:
         redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
         fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)

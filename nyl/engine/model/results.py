@@ -499,7 +499,7 @@ class EnvironmentReport(Struct, frozen=True):
     bypasses_promotion: bool = False
     """plan: --source replaces the promoted commit. Used only for text."""
     is_rollback: bool = False
-    """plan: a rollback of a promotion selected `source`. Used only for text."""
+    """plan: a rollback selected `source`. Used only for text."""
     assumes: CommandLine | None = None
     """plan: the promotion that --promote assumes, unless it is already recorded. Used only for text."""
     redeploy: CommandLine | None = None

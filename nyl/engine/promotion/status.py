@@ -41,7 +41,8 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
             status = replace(status, record=summarize_record(record, target, environment))
         if revision:
             return status
-        if record and not is_applied(record, target, environment):
+        is_paused = target.pause is not None and target.promotion_sequence <= target.pause.promotion_sequence
+        if record and not is_paused and not is_applied(record, target, environment):
             deploy = command("reconcile", path.to_environment, no_destroy=record.rollback)
             status = replace(status, command=Sentence(deploy))
             stored = target.environment_record
@@ -57,7 +58,7 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
         for notice in rejection_notice(search, record, Severity.WARNING) if record and status.command else ():
             advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
             status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
-        return _with_pending(status, search)
+        return _with_pending(status, search, is_paused=is_paused)
     except NylError as error:
         return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
 
@@ -80,7 +81,7 @@ def summarize_record(record: PromotionRecord, target: StateSnapshot, environment
     )
 
 
-def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
+def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -> PromotionStatus:
     if search.states.current is None:
         status = replace(status, detail=unsettled_reason(search.states))
     newest = search.newest
@@ -89,6 +90,9 @@ def _with_pending(status: PromotionStatus, search: Search) -> PromotionStatus:
     if search.previous and search.previous.pauses:
         # A newer commit may still contain the change that was rolled back, so never call it ready.
         waits_for = (*search.missing(newest), "after a rollback, `nyl promote` requires --revision and --reason")
+        return replace(status, waiting=_pending(newest, waits_for))
+    if is_paused:
+        waits_for = (*search.missing(newest), "after a rollback, promote it only if it has a fix or a revert")
         return replace(status, waiting=_pending(newest, waits_for))
     if missing := search.missing(newest):
         status = replace(status, waiting=_pending(newest, missing))

@@ -4,7 +4,7 @@ Suppose that a merge deploys v2, and a person returns to v1 with `--source`. The
 would deploy it again. The environment's record therefore stores a pause, and jobs stop until a person ends it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Protocol
 
 from msgspec import Struct
@@ -12,13 +12,16 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command, parts_of
 from nyl.core.structs import replace
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
-from nyl.state.model.documents import Pause, SourceOverride
+from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.documents import DesiredUnit, Pause, SourceOverride
 
-IS_PAUSED = Phrase("Automatic deployments are paused.")
-"""A report replaces this sentence if the repository's workflows ignore a pause."""
+IS_PAUSED = Phrase("Workflows that set `on-pause` are paused, but any other reconcile still deploys.")
+"""A job's report replaces this sentence if the repository's workflows ignore a pause."""
+AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
+"""The fix for work that only the rolled-back source has."""
 
 
 class Ancestry(Protocol):
@@ -84,28 +87,51 @@ def is_overtaken(commit: str, planned_against: str, deployed: str) -> bool:
     return deployed not in (planned_against, commit)
 
 
-def pause_warning(environment: str, pause: Pause, fix: str = "") -> Diagnostic:
-    """Build the alert of a paused environment. By default, its fix explains how to end the pause."""
+def is_rolled_back(commit: str, pause: Pause, ancestry: Ancestry) -> bool:
+    """Return whether a commit has changes that a rollback removed. A hotfix of the restored commit has none."""
+    removed = pause.removed_commit
+    if commit == pause.restored_commit:
+        return False
+    if _contains(commit, removed, ancestry):
+        return True
+    return ancestry.is_older(commit, removed) and not ancestry.is_older(commit, pause.restored_commit)
+
+
+def pause_warning(environment: str, pause: Pause, fix: str) -> Diagnostic:
+    """Build the alert of a paused environment."""
     message = Sentence(_rollback(environment, pause), " ", IS_PAUSED)
-    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix or resume_step(environment), Severity.WARNING, environment)
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
+
+
+def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
+    """Build the alert of a plan that would start a pause."""
+    message = (
+        f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
+        "Applying its changes pauses the workflows that set `on-pause`."
+    )
+    fix = f"after the rollback, {source_step(environment.source)}"
+    return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment.name)
 
 
 def resumed_warning(environment: str, pause: Pause) -> Diagnostic:
     """Build the warning of a run that ends a pause by deploying changes."""
     again = command("reconcile", environment, source=pause.restored_commit[:12], no_destroy=True)
+    # After --unit or a hotfix, that command would not restore what was deployed.
+    how = f" with {again}" if pause.current_commit == pause.restored_commit else ""
     return Diagnostic(
         Code.ENVIRONMENT_RESUMED,
         f"{_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
-        Sentence("if this commit is still broken, roll back again", Phrase(f" with {again}", in_workflow="")),
+        Sentence("if this commit is still broken, roll back again", Phrase(how, in_workflow="")),
         Severity.WARNING,
         environment,
     )
 
 
-def paused_error(environment: str, pause: Pause) -> NylError:
+def paused_error(environment: Environment, pause: Pause) -> NylError:
     """Build the error of a job that a pause stops."""
-    message = f"{_rollback(environment, pause)} Automatic deployments are paused, so this run made no changes."
-    return NylError(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=environment)
+    name = environment.name
+    message = f"{_rollback(name, pause)} Automatic deployments are paused, so this run made no changes."
+    return NylError(Code.ENVIRONMENT_PAUSED, message, resume_step(environment), environment=name)
 
 
 def overtaken_error(environment: str, planned_against: str, deployed: str) -> NylError:
@@ -119,22 +145,49 @@ def overtaken_error(environment: str, planned_against: str, deployed: str) -> Ny
     )
 
 
-def resume_step(environment: str, *, is_plan: bool = False) -> str:
-    """Return how to end a pause."""
-    reconcile = command("reconcile", environment)
-    resume = Phrase(str(reconcile), in_workflow=Sentence(replace(reconcile, resumes=True)))
-    step = Sentence("merge a revert, or merge a fix and then run ", resume)
-    if not is_plan:
-        return step
-    review = "; a required reviewer who approves this deployment also ends the rollback"
-    return Sentence(step, Phrase("", in_workflow=review))
+def source_step(source: EnvironmentSource) -> str:
+    """Return how to replace the broken release in an environment's source."""
+    if source.promotion_path:
+        return "promote a fix or a revert"
+    if source.commit:
+        return "pin a fix or a revert in `source.commit`"
+    return "merge a fix or a revert"
 
 
-def keeping_rollback(repairs: Iterable[Diagnostic], environment: str, pause: Pause | None) -> tuple[Diagnostic, ...]:
-    """Make the fixes use a paused environment's commit, because the branch's would undo the rollback."""
-    if pause is None or pause.current_commit is None:
-        return tuple(repairs)
-    return with_run_options(repairs, environment, RunOptions(pause.current_commit[:12], no_destroy=True))
+def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
+    """Return how to end a pause. It lists no workflow inputs, because only the stopped job knows the digests."""
+    step = source_step(environment.source)
+    if environment.source.promotion_path:
+        return f"{step}, and deploy that promotion"
+    approval = "; if its job stops, approve it as that job's summary explains"
+    if is_plan:
+        approval += "; a required reviewer who approves this deployment also ends the rollback"
+    reconcile = command("reconcile", environment.name)
+    return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
+
+
+def keeping_rollback(
+    repair: Diagnostic, environment: str, pause: Pause, recorded: Mapping[str, DesiredUnit]
+) -> Diagnostic:
+    """Make a fix use a paused environment's commit, because its source would undo the rollback."""
+    is_partial = pause.current_commit is None
+    commit = pause.current_commit or pause.restored_commit
+    document = recorded.get(repair.unit or "")
+    if is_partial and document is not None and document.source_commit != commit:
+        return deferred(repair, environment)
+    [kept] = with_run_options([repair], environment, RunOptions(commit[:12], has_units=is_partial, no_destroy=True))
+    return kept
+
+
+def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
+    """Replace a fix that would deploy a paused environment's source."""
+    lines = (part for part in parts_of(problem.fix) if isinstance(part, CommandLine))
+    deploys = any(line.name == "reconcile" and line.environment == environment for line in lines)
+    return replace(problem, fix=AFTER_PAUSE) if deploys else problem
+
+
+def _contains(commit: str, other: str, ancestry: Ancestry) -> bool:
+    return commit == other or ancestry.is_older(other, commit)
 
 
 def _rollback(environment: str, pause: Pause) -> str:
@@ -147,7 +200,8 @@ def _ends(pause: Pause, move: Move, ancestry: Ancestry) -> bool:
     if move.is_partial:
         return False
     if move.is_chosen:
-        return move.commit == removed or ancestry.is_older(removed, move.commit)
+        # Until a fix is merged, the branch still contains the broken release.
+        return _contains(move.commit, removed, ancestry) and ancestry.is_merged(move.commit)
     # The rerun of an old job may have no work, although the branch still contains the broken change.
     return move.is_pinned or not ancestry.is_older(move.commit, removed)
 

@@ -54,7 +54,7 @@ from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
-from nyl.engine.rules.pauses import pause_warning, resumed_warning
+from nyl.engine.rules.pauses import keeping_rollback, pause_warning, resume_step, resumed_warning, source_step
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.pauses import PauseChange, is_deployed
@@ -226,7 +226,8 @@ class Conclusion(Struct, frozen=True, dict=True):
         """Build the environment's report, appending the `extra` diagnostics."""
         snapshot = self.ledger.snapshot
         pause = self.pausing.pause if landed.desired else self.pausing.before.pause
-        problems = (*self._diagnostics(), *extra, *self._pause_warnings(pause))
+        problems = [self._keeping_rollback(each, pause) for each in self._diagnostics()]
+        problems += [*extra, *self._pause_warnings(pause)]
         diagnostics = with_invalid_tip_fix(self.facts.environment, problems)
         return replace(
             landed_section(self.facts.environment, snapshot, landed),
@@ -246,14 +247,22 @@ class Conclusion(Struct, frozen=True, dict=True):
             pause=pause,
         )
 
+    def _keeping_rollback(self, problem: Diagnostic, pause: Pause | None) -> Diagnostic:
+        """Keep the fixes for unselected units from deploying the source that --unit has left out."""
+        if pause is None or self.only is None or problem.unit in self.only:
+            return problem
+        return keeping_rollback(problem, self.facts.environment, pause, self.ledger.snapshot.desired)
+
     def _pause_warnings(self, pause: Pause | None) -> list[Diagnostic]:
-        """Warn if the environment's own source replaces a rollback. `pause` is the one that remains."""
-        previous = self.pausing.before.pause
-        if previous is None or self.prepared.source.override is not None:
-            return []
-        if pause is not None:
-            return [pause_warning(self.facts.environment, pause)]
-        return [resumed_warning(self.facts.environment, previous)] if self.pausing.has_work else []
+        """Warn if the run leaves the environment paused, or ends a pause with changes. `pause` is what remains."""
+        environment = self.prepared.environment
+        if pause is None:
+            previous = self.pausing.before.pause
+            return [resumed_warning(environment.name, previous)] if previous and self.pausing.has_work else []
+        # The commands in an unfinished run's report must all continue that run.
+        is_finished = EnvironmentReport(environment.name, self.shown).exit is Exit.OK
+        fix = resume_step(environment) if is_finished else f"after the rollback, {source_step(environment.source)}"
+        return [pause_warning(environment.name, pause, fix)]
 
     def _diagnostics(self) -> list[Diagnostic]:
         """Return the run's warnings and errors, in the order in which they are shown."""
@@ -307,6 +316,10 @@ class Conclusion(Struct, frozen=True, dict=True):
         recorded = snapshot.desired.get(unit.name)
         observed = snapshot.observed.get(unit.name)
         commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
+        has_other_changes = any(row.unit != unit.name and row.verdict is not Result.CURRENT for row in self.shown)
+        # Holding the only unit that a rollback changes would keep the broken release.
+        if commit is None and not has_other_changes:
+            return warning
         return with_rollback_fix(warning, is_forward_only=commit is not None, is_forced=self.reapplies)
 
     def _with_all_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:

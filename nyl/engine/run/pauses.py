@@ -35,6 +35,12 @@ class PauseChange(Struct, frozen=True):
         """Whether the reconcile resumes automatic deployments."""
         return self.before.pause is not None and self.pause is None
 
+    @property
+    def is_rollback(self) -> bool:
+        """Whether the reconcile deploys its pause's restored commit."""
+        override = self.override
+        return bool(override and self.pause and override.source_commit == self.pause.restored_commit)
+
     def check(self, prepared: PreparedEnvironment, limits: JobLimits, promotion_sequence: int) -> None:
         """Raise NYL-SOURCE-SUPERSEDED or NYL-ENVIRONMENT-PAUSED if a job must not start any unit."""
         deployed = self.before.commit
@@ -47,21 +53,23 @@ class PauseChange(Struct, frozen=True):
         if rules.stops_job(
             pause, has_work=self.has_work, resumed=limits.resumed, promotion_sequence=promotion_sequence
         ):
-            raise rules.paused_error(prepared.name, pause)
+            raise rules.paused_error(prepared.environment, pause)
 
     def plan_warnings(self, prepared: PreparedEnvironment) -> tuple[Diagnostic, ...]:
-        """Return the alert for a plan of a paused environment."""
+        """Return the alert for a plan of a rollback or of a paused environment."""
         pause = self.before.pause
         if pause is None:
-            return ()
+            if self.pause is None or not self.has_work:
+                return ()
+            return (rules.planned_pause_warning(prepared.environment, self.pause),)
         if not self.ends_pause:
-            fix = "this plan keeps the pause; to end it, deploy a fix or a revert"
+            fix = f"this plan keeps the pause; to end it, first {rules.source_step(prepared.environment.source)}"
         elif not self.has_work:
             fix = "this commit changes no unit, so deploying it ends the pause"
         elif prepared.source.override or prepared.source.promotion:
             fix = "applying this plan ends the pause, so check that its commit has a fix"
         else:
-            fix = rules.resume_step(prepared.name, is_plan=True)
+            fix = rules.resume_step(prepared.environment, is_plan=True)
         return (rules.pause_warning(prepared.name, pause, fix),)
 
 

@@ -38,6 +38,7 @@ from nyl.engine.model.results import (
 )
 from nyl.engine.model.stops import END_EXCLUSION, Cause
 from nyl.engine.rules.attestations import driver_retest_commands
+from nyl.engine.rules.pauses import AFTER_PAUSE
 from nyl.report.facts import SHORT_ID_LENGTH, commit_title, pending_state, person, state_word
 from nyl.report.incidents import (
     DELETION_RISK,
@@ -340,7 +341,9 @@ def _promotions(section: EnvironmentReport) -> Iterator[Item]:
         # The failed or waiting units of a deployment with a problem have their own items.
         if promotion.record and not (promotion.record.applied or promotion.record.problem):
             message = f"Promotion {promotion.record.sequence} from {promotion.source_environment} is not applied"
-            yield Item(Tone.WAIT, "promoted", name, "", message, Sentence("run ", command("reconcile", name)))
+            is_rolled_back = section.pause and promotion.record.sequence <= section.pause.promotion_sequence
+            fix = Sentence(AFTER_PAUSE) if is_rolled_back else Sentence("run ", command("reconcile", name))
+            yield Item(Tone.WAIT, "promoted", name, "", message, fix)
         if promotion.ready:
             commit = promotion.ready.source_commit[:SHORT_ID_LENGTH]
             message = f"Commit {commit} of {promotion.source_environment} can be promoted"
@@ -352,6 +355,8 @@ def _remaining_work(section: EnvironmentReport) -> Iterator[Item]:
     name = section.environment
     explained = {diagnostic.unit for diagnostic in section.diagnostics}
     reconcile = Sentence("review ", command("plan", name), ", then run ", command("reconcile", name))
+    if section.pause is not None:
+        reconcile = Sentence(AFTER_PAUSE)
     explained.update(unit.unit for unit in section.units if unit.wait is not None)
     explained.update(unit.unit for unit in section.units if unit.cause is Cause.TEARDOWN_NOT_ALLOWED)  # one warning
     ready = (unit for unit in section.units if unit.verdict is UnitState.READY and unit.unit not in explained)

@@ -1,32 +1,34 @@
 """The steps that continue the operation `deploy`, and those that end the pause after its rollback."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.next_steps import ROLLBACK_REASON
+from nyl.project.resources import Environment
 from nyl.report.incidents import NEXT_MERGE
 from nyl.report.markdown.budget import MarkdownContext, joined
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.problems import linked_prose
 from nyl.report.markdown.workflow_approvals import WaitingUnit, digests_input
 from nyl.report.markdown.workflow_hints import workflow_for
+from nyl.units.outcomes import ResourceAction
 
 _DESTRUCTIVE_CAUSES = (Cause.UNSEEN, Cause.OUTSIDE_PLAN, Cause.DESTRUCTIVE)
+_MAX_DELETIONS = 20
 
 
-def duration_note(environment: str, section: Mapping[str, Any], context: MarkdownContext, *, is_promoted: bool) -> str:
-    """Return the sentences that explain what replaces the chosen commit."""
-    if not is_promoted:
-        return _next_merge_note(environment, section, context)
+def duration_note(environment: Environment, *, has_pause_alert: bool) -> str:
+    """Return the sentences that explain what replaces the chosen commit, unless the alert of a pause does."""
+    if not environment.source.promotion_path:
+        return "" if has_pause_alert else f"This run does not pause automatic deployments. {NEXT_MERGE}"
     return (
-        "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. The "
-        "environment's next reconcile deploys its promoted commit again. For a lasting rollback, use `nyl-promote`."
+        "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. A "
+        "plain reconcile deploys the promoted commit again. For a lasting rollback, use `nyl-promote`."
     )
 
 
@@ -76,27 +78,27 @@ def result_steps(
 def resume_steps(environment: str, units: Sequence[WaitingUnit], context: MarkdownContext) -> str:
     """Return the approval that ends a pause and applies the units' plans."""
     approval = replace(command("reconcile", environment), resumes=True, digests=tuple(digests_input(units).split()))
-    return (
-        f"### Approve the changes in {code(environment)}\n\n"
-        "**Review the plans, because they may delete resources that the rollback restored.** "
-        f"To apply them and end the pause, run {linked_prose(workflow_for(approval, context))}."
+    paragraphs = [f"### Approve the changes in {code(environment)}"]
+    if deletions := [f"> - {each}" for unit in units for each in _deletions(unit)]:
+        lines = ["> [!CAUTION]", "> These deletions may include resources that the rollback restored:"]
+        lines += deletions[:_MAX_DELETIONS]
+        if hidden := deletions[_MAX_DELETIONS:]:
+            lines.append(f"> - {len(hidden)} more, which the summary of this run's plan job lists")
+        paragraphs.append("\n".join(lines))
+    workflow = linked_prose(workflow_for(approval, context))
+    paragraphs.append(
+        f"**Check that this commit has a fix or a revert.** To deploy it and end the pause, run {workflow}."
     )
+    return joined(paragraphs)
 
 
-def _next_merge_note(environment: str, section: Mapping[str, Any], context: MarkdownContext) -> str:
-    if context.ignores_pauses:
-        return NEXT_MERGE
-    # A plan or an unfinished run must not advise the workflow that deploys the branch.
-    is_finished = "run" in section and section["exit"] == Exit.OK
-    if not is_finished:
-        return "A rollback pauses automatic deployments. Any other commit stays until the next merge is deployed."
-    if "pause" not in section:
-        return NEXT_MERGE
-    resume = linked_prose(workflow_for(replace(command("reconcile", environment), resumes=True), context))
-    return (
-        f"**{code(environment)} was rolled back, and its automatic deployments are paused.** "
-        f"To resume them, merge a revert, or merge a fix and then run {resume}."
-    )
+def _deletions(unit: WaitingUnit) -> Iterator[str]:
+    if unit.is_teardown:
+        yield f"{code(unit.name)} will be torn down"
+    for change in unit.resources:
+        if change.is_destructive:
+            verb = "replaced" if change.action is ResourceAction.REPLACE else "destroyed"
+            yield f"{code(unit.name)}: {code(change.address)} will be {verb}"
 
 
 def _can_be_held(unit: Mapping[str, Any]) -> bool:

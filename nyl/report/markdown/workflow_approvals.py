@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import Struct, convert
 
+from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import guarded
@@ -41,6 +42,8 @@ class WaitingUnit(Struct, frozen=True):
     plan: str = ""
     """The plan's text, unless the reconcile's report contains it."""
     sections: tuple[PlanSection, ...] = ()
+    resources: tuple[ResourceChange, ...] = ()
+    is_teardown: bool = False
 
 
 def approval_digest(planned: _Json) -> str | None:
@@ -77,7 +80,7 @@ def paused_units(planned: Mapping[str, _Json]) -> Iterator[WaitingUnit]:
         resources = convert(entry.get("resources", ()), tuple[ResourceChange, ...])
         destroys = entry["action"] == Action.EXECUTE and guarded(resources)
         if destroys or entry["action"] in (Action.AWAIT_APPROVAL, Action.TEARDOWN):
-            yield _as_planned(name, entry)
+            yield replace(_as_planned(name, entry), resources=resources, is_teardown=entry["action"] == Action.TEARDOWN)
 
 
 def workflow_name(url: str) -> str:

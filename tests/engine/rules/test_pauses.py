@@ -1,9 +1,25 @@
 """Which deployments start, keep and end a pause."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.engine.rules.pauses import Move, SourcePosition, is_overtaken, override_after, stops_job
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import Sentence, command
+from nyl.engine.rules.pauses import (
+    AFTER_PAUSE,
+    Move,
+    SourcePosition,
+    is_overtaken,
+    is_rolled_back,
+    keeping_rollback,
+    override_after,
+    resume_step,
+    stops_job,
+)
+from nyl.project.resources import EnvironmentSource
 
 PARENTS = {"v2": "v1", "v3": "v2", "v4": "v3", "hotfix": "v1", "feature": "v4"}
 
@@ -42,6 +58,7 @@ CASES = {
     "reapply during a pause": ("v3 v2:source v2:source:unit", ("1", "v3", "v2", "v2")),
     "one unit of the branch": ("v3 v2:source v4:unit", ("1", "v3", "v2", None)),
     "rerun of an old job": ("v3 v1:source v2", ("1", "v3", "v1", "v2")),
+    "unmerged fix": ("v3 v2:source feature:source", ("1", "v3", "v2", "feature")),
     "ordinary run": ("v3 v2:source v4", None),
     "same release again": ("v3 v2:source v3", None),
     "chosen fix": ("v3 v2:source v4:source", None),
@@ -83,3 +100,30 @@ def test_a_job_with_work_needs_an_approval_or_a_promotion(has_work, resumed, seq
 @pytest.mark.parametrize(("deployed", "expected"), [("v1", False), ("v2", False), ("v3", True)])
 def test_only_another_deployment_overtakes_a_rollback(deployed, expected):
     assert is_overtaken("v1", "v2", deployed) is expected
+
+
+@pytest.mark.parametrize(("restored", "kept"), [("v1", {"v1", "hotfix"}), ("v2", {"v1", "v2", "hotfix"})])
+def test_a_rollback_removes_every_later_commit_of_the_branch(restored, kept):
+    pause = pause_after(f"v4 {restored}:source")
+    assert {commit for commit in ("v1", *PARENTS) if not is_rolled_back(commit, pause, Ancestry())} == kept
+
+
+@pytest.mark.parametrize(
+    ("rollback", "recorded", "fix"),
+    [
+        ("v2:source", "v1", "`nyl reconcile -e dev --source v2 --no-destroy`"),
+        ("v2:source:unit", "v2", "`nyl reconcile -e dev --source v2 --no-destroy --unit app`"),
+        ("v2:source:unit", "v3", AFTER_PAUSE),
+    ],
+)
+def test_a_repair_keeps_the_rollback(rollback, recorded, fix):
+    repair = Diagnostic(Code.UNIT_FAILED, "", Sentence(command("reconcile", "dev")), unit="app")
+    documents = {"app": SimpleNamespace(source_commit=recorded)}
+    assert keeping_rollback(repair, "dev", pause_after(f"v3 {rollback}"), documents).fix == fix
+
+
+@pytest.mark.parametrize(
+    ("source", "verb"), [({}, "merge"), ({"commit": "v3"}, "pin"), ({"promotion_path": "p"}, "promote")]
+)
+def test_the_fix_changes_the_source_of_the_environment(source, verb):
+    assert resume_step(SimpleNamespace(name="dev", source=EnvironmentSource(**source))).startswith(verb)

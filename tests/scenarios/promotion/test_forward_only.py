@@ -10,6 +10,10 @@ from tests.support.worlds.world import World
 KEPT = "NYL-UNIT-FORWARD-ONLY"
 
 
+def about_units(report):
+    return [each for each in report.diagnostics if each.get("unit")]
+
+
 def commit(world: World, version: str, script: str = "", **migrate: Any) -> str:
     world.environment("dev").unit("build", writes={"image": version})
     world.unit("migrate", writes={"schema": version}, script=script, dependsOn=["build"], **migrate)
@@ -141,7 +145,7 @@ def test_a_rollback_passes_a_failed_migration_which_still_needs_recovery(world: 
     commit(world, "v3", "exit 1", forwardOnly=True)
     world.reconcile(exits=3)
 
-    (failed,) = world.reconcile("--source", unapplied, exits=3).diagnostics
+    (failed,) = about_units(world.reconcile("--source", unapplied, exits=3))
     assert f"`nyl reconcile -e dev --source {unapplied}`" in failed["fix"]
     assert deploy(world, "--source", same_migration) == ["build"]
     (kept,) = world.forget().reconcile("--source", first).diagnostics
@@ -154,7 +158,7 @@ def test_a_failure_in_a_rollback_suggests_a_hold_that_works(world: World) -> Non
     first = commit(world, "v1", "exit 1")
     commit(world, "v2")
     world.initialise().reconcile()
-    (fix,) = (each["fix"] for each in world.reconcile("--source", first, exits=3).diagnostics)
+    (fix,) = (each["fix"] for each in about_units(world.reconcile("--source", first, exits=3)))
     assert "nyl hold -e dev --unit migrate" in fix
     assert "forwardOnly: true" in fix
     world.nyl("hold", "-e", "dev", "--unit", "migrate", "--reason", "rollback")
@@ -165,10 +169,10 @@ def test_a_failed_reapply_in_a_rollback_suggests_keeping_the_receipt(world: Worl
     first = commit(world, "v1", "exit 1")
     commit(world, "v2", forwardOnly=True)
     world.initialise().reconcile()
-    (kept,) = world.reconcile("--source", first).diagnostics
+    (kept,) = about_units(world.reconcile("--source", first))
     assert kept["fix"].startswith("no action is needed")
     forced = world.reconcile("--source", first, "--unit", "migrate", "--reapply", "--reason", "test", exits=3)
-    (fix,) = (each["fix"] for each in forced.diagnostics)
+    (fix,) = (each["fix"] for each in about_units(forced))
     assert "forwardOnly: true" not in fix
     world.nyl(*fix.split("`")[1].split()[1:])
     assert deploy(world, "--source", first) == []
@@ -200,7 +204,7 @@ def test_the_fix_for_a_lost_commit_runs_the_version_that_it_names(world: World) 
     world.git("gc", "-q", "--prune=now", cwd=world.origin)
     commit(world, "v3", forwardOnly=True)
     clone = world.clone("fresh")
-    (fix,) = (each["fix"] for each in world.reconcile("--source", first, cwd=clone, exits=2).diagnostics)
+    (fix,) = (each["fix"] for each in about_units(world.reconcile("--source", first, cwd=clone, exits=2)))
     assert f"version of commit {first[:12]}" in fix
     assert f"--source {first}" in fix
     assert fix in [each["fix"] for each in world.plan("--source", first, cwd=clone).diagnostics]

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.faults import crashes
+from tests.support.manual import run_script
 from tests.support.worlds.world import World
 
 
@@ -73,3 +74,33 @@ def test_a_killed_rollback_pauses_before_and_after_its_import(world: World) -> N
     assert "NYL-ENVIRONMENT-PAUSED" in world.reconcile("--obey-pause", exits=2).stdout
     world.nyl("recover", "-e", "dev", exits=None)
     assert pause(world)["restoredCommit"] == world.git("rev-parse", "HEAD^")
+
+
+def test_a_failed_fix_warns_and_does_not_return_to_the_removed_commit(paused: World) -> None:
+    good = paused.git("rev-parse", "HEAD^")
+    fix = paused.unit("app", script="exit 1", idempotent=True).commit()
+    failed = paused.reconcile("--source", fix, exits=3)
+    assert "NYL-ENVIRONMENT-RESUMED" in failed.codes
+    assert failed.environment()["incident"]["lastComplete"]["sourceCommit"] == good
+
+
+def test_a_failed_rollback_announces_its_pause_and_advises_a_retry(world: World) -> None:
+    down = world.tmp / "down"
+    world.environment().unit("app", script=f"test ! -e '{down}'", idempotent=True).initialise()
+    good = world.reconcile().environment()["source"]
+    release(world, "v2")
+    world.reconcile()
+    assert "NYL-ENVIRONMENT-PAUSED" in world.plan("--source", good).codes
+
+    down.touch()
+    failed = world.reconcile("--source", good, exits=3)
+    assert failed.environment()["incident"]["rollback"] == [f"nyl reconcile -e dev --source {good} --no-destroy"]
+    assert "any other reconcile still deploys" in failed.stdout
+    assert "nyl hold" not in failed.stdout
+
+
+def test_only_the_rollback_has_a_command_until_there_is_a_fix(paused: World) -> None:
+    assert "--no-destroy" in run_script("nyl plan -e dev --source HEAD~2", paused.project, paused.environ)
+    assert "This commit was rolled back" in run_script("nyl plan -e dev", paused.project, paused.environ)
+    release(paused, "v2", approval="manual")
+    assert "--approve" not in paused.report("status", "-e", "dev", exits=2).stdout
