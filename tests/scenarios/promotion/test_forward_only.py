@@ -148,7 +148,7 @@ def test_a_rollback_passes_a_failed_migration_which_still_needs_recovery(world: 
     (failed,) = about_units(world.reconcile("--source", unapplied, exits=3))
     assert f"`nyl reconcile -e dev --source {unapplied}`" in failed["fix"]
     assert deploy(world, "--source", same_migration) == ["build"]
-    (kept,) = world.forget().reconcile("--source", first).diagnostics
+    (kept,) = about_units(world.forget().reconcile("--source", first))
     assert (world.ran(), kept["code"], "--retry" in kept["fix"]) == (["app"], KEPT, True)
     commit(world, "v4", forwardOnly=True)
     assert deploy(world, exits=3) == ["build"]
