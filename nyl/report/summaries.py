@@ -71,22 +71,26 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
     if any(has_policy_result(unit, "skipped", "deny", "approval") for section in sections for unit in section.units):
         return _summary(headline, "yellow", "Set the variables that the skipped policies need, then plan again.", alert)
     permissions = list(_permissions(sections, command))
-    line = " ".join([f"nyl {command} {_selected(sections)}", *map(shlex.quote, options), *permissions])
-    return _summary(headline, None, "", alert) + _apply_advice(sections, line, is_guarded=_NO_DESTROY in permissions)
+    line = " ".join([f"nyl {command} {_selected(sections)}", *map(shlex.quote, options)])
+    return _summary(headline, None, "", alert) + _apply_advice(sections, line, permissions)
 
 
-def _apply_advice(sections: Sequence[EnvironmentReport], line: str, *, is_guarded: bool) -> str:
-    """Complete a command with the approvals that it needs to apply the plan. `is_guarded` means --no-destroy."""
-    required = list(_approvals(sections, approval_argument))
-    if not is_guarded:
-        return _run_advice(line, required)
-    deletions = list(_approvals(sections, _deletion_approval))
-    if deletions and any(section.is_rollback for section in sections):
+def _apply_advice(sections: Sequence[EnvironmentReport], line: str, permissions: Sequence[str]) -> str:
+    """Complete a command with the permissions and approvals that it needs to apply the plan."""
+    whole = " ".join([line, *permissions])
+    approvals = list(_approvals(sections, approval_argument))
+    if _NO_DESTROY not in permissions:
+        return _run_advice(whole, approvals)
+    approvals += _approvals(sections, _deletion_approval)
+    guarded = f"{line} {_NO_DESTROY}"
+    harmless = list(_approvals(sections, _harmless_approval))
+    deletes = whole != guarded or approvals != harmless
+    if deletes and any(section.is_rollback for section in sections):
         # No one wrote a rollback's deletions, so the first command that the reader finds must not approve them.
-        advice = _command_block("To roll back, but stop before each deletion, run:", line, required)
-        advice += _command_block("To apply the whole plan, run:", line, required + deletions)
+        advice = _command_block("To roll back, but stop before each deletion, run:", guarded, harmless)
+        advice += _command_block("To apply the whole plan, run:", whole, approvals)
     else:
-        advice = _run_advice(line, required + deletions)
+        advice = _run_advice(whole, approvals)
     if provisional := enumerated(_provisional_deletions(sections)):
         note = f"The deletions in {provisional} are provisional, so the run shows them again and waits for approval."
         advice += "".join(f"{each}\n" for each in wrapped(note))
@@ -273,6 +277,12 @@ def _assumes_inputs(unit: UnitReport) -> bool:
 
 def _loses_resources(unit: UnitReport) -> bool:
     return unit.kind in TERRAFORM_KINDS and bool(lost_resources(unit.resources or ()))
+
+
+def _harmless_approval(unit: UnitReport) -> str | None:
+    if unit.verdict is Action.TEARDOWN or _loses_resources(unit):
+        return None
+    return approval_argument(unit)
 
 
 def _deletion_approval(unit: UnitReport) -> str | None:

@@ -16,7 +16,7 @@ from nyl.engine.model.results import (
     UnitRunFacts,
     UnitState,
 )
-from nyl.engine.model.stops import ProducerWait
+from nyl.engine.model.stops import Cause, ProducerWait, Stop
 from nyl.report.summaries import plan_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.units.outcomes import ResourceAction, ResourceChange
@@ -65,9 +65,16 @@ def test_the_command_approves_the_deletions_of_complete_plans_only() -> None:
     assert "--approve" not in plan_summary(plan(DNS), "reconcile")
 
 
-def test_only_the_second_command_approves_the_deletions_of_a_rollback() -> None:
-    summary = plan_summary(plan(DNS, is_rollback=True), "reconcile")
-    assert summary.index("--no-destroy\n") < summary.index("--approve dns=sha256:1")
+@pytest.mark.parametrize(
+    ("unit", "permission"),
+    [
+        (DNS, "--approve dns=sha256:1"),
+        (UnitReport("old", "Command", Action.TEARDOWN, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, "")), "--allow-teardown"),
+    ],
+)
+def test_only_the_second_command_approves_the_deletions_of_a_rollback(unit, permission):
+    summary = plan_summary(plan(unit, is_rollback=True), "reconcile")
+    assert summary.index("prod --no-destroy\n") < summary.index(permission)
 
 
 def test_the_plan_of_a_promoted_rollback_advises_no_destroy() -> None:
