@@ -11,6 +11,7 @@ from nyl.cli.action.session import open_workspace
 from nyl.cli.shared.github_run import is_repeated
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.engine.prepare.states import state_of
+from nyl.engine.rules.pauses import repair_commit
 from nyl.project.units import is_forward_only
 
 
@@ -26,14 +27,16 @@ def with_pause_limit(inputs: ActionInputs, process: Surroundings) -> ActionInput
 def at_paused_commit(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
     """Make the operation `reapply` use a paused environment's commit, because the branch's would undo the rollback."""
     snapshot = state_of(open_workspace(process), inputs.environments[0]).read()
-    pause = snapshot.pause
-    if pause is None or pause.current_commit is None:
+    if snapshot.pause is None:
         return inputs
-    # The rollback skipped such a unit, and its older version must not run.
     document = snapshot.desired.get(inputs.unit)
+    # The rollback skipped such a unit, and its older version must not run.
     if document is not None and is_forward_only(document.spec):
         return inputs
-    return replace(inputs, arguments=(f"--source={pause.current_commit}", *inputs.arguments))
+    commit = repair_commit(snapshot.pause, document)
+    if commit is None:
+        return inputs
+    return replace(inputs, arguments=(f"--source={commit}", *inputs.arguments))
 
 
 def _is_approved(inputs: ActionInputs, process: Surroundings) -> bool:

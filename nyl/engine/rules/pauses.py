@@ -166,15 +166,23 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
 
 
+def repair_commit(pause: Pause, unit: DesiredUnit | None) -> str | None:
+    """Return the commit from which to run a paused environment's unit again, or None if the rollback left it out."""
+    if pause.current_commit is not None:
+        return pause.current_commit
+    if unit is None or unit.source_commit == pause.restored_commit:
+        return pause.restored_commit
+    return None
+
+
 def keeping_rollback(
     repair: Diagnostic, environment: str, pause: Pause, recorded: Mapping[str, DesiredUnit]
 ) -> Diagnostic:
     """Make a fix use a paused environment's commit, because its source would undo the rollback."""
-    is_partial = pause.current_commit is None
-    commit = pause.current_commit or pause.restored_commit
-    document = recorded.get(repair.unit or "")
-    if is_partial and document is not None and document.source_commit != commit:
+    commit = repair_commit(pause, recorded.get(repair.unit or ""))
+    if commit is None:
         return deferred(repair, environment)
+    is_partial = pause.current_commit is None
     [kept] = with_run_options([repair], environment, RunOptions(commit[:12], has_units=is_partial, no_destroy=True))
     return kept
 

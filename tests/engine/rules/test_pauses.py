@@ -16,6 +16,7 @@ from nyl.engine.rules.pauses import (
     is_rolled_back,
     keeping_rollback,
     override_after,
+    repair_commit,
     resume_step,
     stops_job,
 )
@@ -127,3 +128,9 @@ def test_a_repair_keeps_the_rollback(rollback, recorded, fix):
 )
 def test_the_fix_changes_the_source_of_the_environment(source, verb):
     assert resume_step(SimpleNamespace(name="dev", source=EnvironmentSource(**source))).startswith(verb)
+
+
+@pytest.mark.parametrize(("recorded", "expected"), [("v1", "v1"), ("v2", None)])
+def test_a_unit_is_reapplied_from_the_restored_commit_after_another_ran_from_the_branch(recorded, expected):
+    pause = pause_after("v2 v1:source v2:unit")
+    assert repair_commit(pause, SimpleNamespace(source_commit=recorded)) == expected
