@@ -388,7 +388,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
     """Reject conflicting inputs instead of silently ignoring them."""
     operation = inputs.operation
     with_form = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
-    with_pause: tuple[Operation, ...] = (Operation.RECONCILE, *with_form)
+    on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
@@ -414,7 +414,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("operation", inputs.operation_name, *with_form),
         ("unit", inputs.unit, *with_form),
         ("id", inputs.id, *with_form),
-        ("on-pause", inputs.on_pause is not OnPause.WARN, *with_pause),
+        ("on-pause", on_pause, Operation.RECONCILE, *with_form),
     ):
         if value and operation not in supported:
             problems.add(_misplaced(name, operation, " and ".join(supported)))
