@@ -34,8 +34,6 @@ def at_paused_commit(inputs: ActionInputs, process: Surroundings) -> ActionInput
     if document is not None and is_forward_only(document.spec):
         return inputs
     commit = repair_commit(snapshot.pause, document)
-    if commit is None:
-        return inputs
     return replace(inputs, arguments=(f"--source={commit}", *inputs.arguments))
 
 

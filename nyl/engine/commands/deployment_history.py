@@ -112,23 +112,25 @@ class DeploymentHistory:
         return None
 
     def unfinished_rollback(self) -> RecordedRun | None:
-        """Return the run that the latest one returned to after a failure, if it left a unit of that version waiting."""
+        """Return the run that the latest one rolled back to, if it left a unit of that version waiting."""
         runs = self._runs()
         latest = next(runs, None)
         waiting = waiting_units(self._selected_results(latest)) if latest else None
         if latest is None or not waiting:
             return None
         own = {revision.commit for revision in self._runs_of_version(latest)}
-        follows_failure = False
+        # A promotion starts no pause, so only a failure in between shows that it is a rollback.
+        is_paused = latest.pause is not None
+        is_rollback = is_paused
         for run in (each for each in runs if each.revision.commit not in own):
             results = self._selected_results(run)
             undeployed = {unit for unit in waiting & results.keys() if not is_deployed(results[unit])}
             if has_failure(results):
-                follows_failure = True
+                is_rollback = True
             elif run.source_commit == latest.source_commit:
                 # A unit that waited then too is not part of the rollback.
-                return run if follows_failure and undeployed != waiting else None
-            elif not undeployed:
+                return run if is_rollback and undeployed != waiting else None
+            elif not (undeployed or is_paused):
                 return None
         return None
 
@@ -169,6 +171,10 @@ class DeploymentHistory:
 
     def _units_to_restore(self, run: RecordedRun, failing: Set[str]) -> tuple[str, ...]:
         """Return the units that ran after a run, if the others have changes that --unit has kept back."""
+        latest = next(self._runs())
+        is_partial_rollback = latest.pause is not None and latest.pause.current_commit is None
+        if is_partial_rollback and latest.source_commit == run.source_commit:
+            return tuple(sorted(failing | self._selected_results(latest).keys()))
         selected = set(failing).union(*map(self._results, self._runs_after(run)))
         kept_back = waiting_units(self._unselected_results(run)) - selected
         return tuple(sorted(selected.intersection(run.record.ownership))) if kept_back else ()

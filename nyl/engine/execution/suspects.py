@@ -43,6 +43,16 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
     return tuple(reports.values())
 
 
+def has_own_change(prepared: PreparedEnvironment, ledger: Ledger, name: str) -> bool:
+    """Return whether a unit that has not started may have work regardless of its producers."""
+    unit = prepared.units[name]
+    recorded = ledger.desired_of(name)
+    # Promoted values and fingerprints are not evaluated until the unit can start.
+    if recorded is None or unit.promotions or prepared.has_fingerprint(name):
+        return True
+    return recorded.spec != unit.rendered.spec or recorded.inputs.files != prepared.inputs[name].record.files
+
+
 def _has_stopped_plan(row: UnitReport) -> bool:
     return row.verdict is Result.AWAITING_APPROVAL and row.change_digest is not None
 
@@ -62,12 +72,7 @@ def _has_change(
     if row.verdict not in (Result.BLOCKED, Result.AWAITING_APPROVAL):
         # An earlier run of the same rollback may have deployed the change.
         return _finished_at(ledger, name) > _finished_at(ledger, stopped)
-    unit = prepared.units[name]
-    recorded = ledger.desired_of(name)
-    # Promoted values and fingerprints are not evaluated until the unit can start.
-    if recorded is None or unit.promotions or prepared.has_fingerprint(name):
-        return True
-    return recorded.spec != unit.rendered.spec or recorded.inputs.files != prepared.inputs[name].record.files
+    return has_own_change(prepared, ledger, name)
 
 
 def _finished_at(ledger: Ledger, unit: str) -> int:

@@ -166,13 +166,11 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
 
 
-def repair_commit(pause: Pause, unit: DesiredUnit | None) -> str | None:
-    """Return the commit from which to run a paused environment's unit again, or None if the rollback left it out."""
+def repair_commit(pause: Pause, unit: DesiredUnit | None) -> str:
+    """Return the commit from which a paused environment's unit runs again without changing its version."""
     if pause.current_commit is not None:
         return pause.current_commit
-    if unit is None or unit.source_commit == pause.restored_commit:
-        return pause.restored_commit
-    return None
+    return unit.source_commit if unit else pause.restored_commit
 
 
 def keeping_rollback(
@@ -180,8 +178,6 @@ def keeping_rollback(
 ) -> Diagnostic:
     """Make a fix use a paused environment's commit, because its source would undo the rollback."""
     commit = repair_commit(pause, recorded.get(repair.unit or ""))
-    if commit is None:
-        return deferred(repair, environment)
     is_partial = pause.current_commit is None
     [kept] = with_run_options([repair], environment, RunOptions(commit[:12], has_units=is_partial, no_destroy=True))
     return kept
@@ -219,6 +215,9 @@ def _continued(pause: Pause, move: Move, ancestry: Ancestry) -> Pause:
         return pause
     # A second rollback is a new pause, so that the approval of a plan from before it does not count.
     if move.is_chosen and ancestry.is_older(move.commit, pause.removed_commit):
+        if move.is_partial:
+            # It may only repair a unit whose last change precedes the restored commit.
+            return replace(pause, run=move.run, current_commit=None, promotion_sequence=move.promotion_sequence)
         return _started(pause.removed_commit, move)
     return replace(pause, current_commit=None if move.is_partial else move.commit)
 

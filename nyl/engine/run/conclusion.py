@@ -25,7 +25,7 @@ from nyl.engine.execution.records import (
     with_secret_ranges,
 )
 from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.suspects import with_suspects
+from nyl.engine.execution.suspects import has_own_change, with_suspects
 from nyl.engine.execution.unit_reports import (
     RunEnd,
     condition_warnings,
@@ -316,11 +316,16 @@ class Conclusion(Struct, frozen=True, dict=True):
         recorded = snapshot.desired.get(unit.name)
         observed = snapshot.observed.get(unit.name)
         commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
-        has_other_changes = any(row.unit != unit.name and row.verdict is not Result.CURRENT for row in self.shown)
+        has_other_changes = any(self._has_change(row) for row in self.shown if row.unit != unit.name)
         # Holding the only unit that a rollback changes would keep the broken release.
         if commit is None and not has_other_changes:
             return warning
         return with_rollback_fix(warning, is_forward_only=commit is not None, is_forced=self.reapplies)
+
+    def _has_change(self, row: UnitReport) -> bool:
+        if row.verdict is Result.BLOCKED and row.unit in self.prepared.units:
+            return has_own_change(self.prepared, self.ledger, row.unit)
+        return row.verdict is not Result.CURRENT
 
     def _with_all_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Repeat this run's limits and source in the fixes, so that following one does not do more than this run."""

@@ -9,14 +9,12 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, command
 from nyl.engine.rules.pauses import (
-    AFTER_PAUSE,
     Move,
     SourcePosition,
     is_overtaken,
     is_rolled_back,
     keeping_rollback,
     override_after,
-    repair_commit,
     resume_step,
     stops_job,
 )
@@ -114,7 +112,7 @@ def test_a_rollback_removes_every_later_commit_of_the_branch(restored, kept):
     [
         ("v2:source", "v1", "`nyl reconcile -e dev --source v2 --no-destroy`"),
         ("v2:source:unit", "v2", "`nyl reconcile -e dev --source v2 --no-destroy --unit app`"),
-        ("v2:source:unit", "v3", AFTER_PAUSE),
+        ("v2:source:unit", "v3", "`nyl reconcile -e dev --source v3 --no-destroy --unit app`"),
     ],
 )
 def test_a_repair_keeps_the_rollback(rollback, recorded, fix):
@@ -130,7 +128,6 @@ def test_the_fix_changes_the_source_of_the_environment(source, verb):
     assert resume_step(SimpleNamespace(name="dev", source=EnvironmentSource(**source))).startswith(verb)
 
 
-@pytest.mark.parametrize(("recorded", "expected"), [("v1", "v1"), ("v2", None)])
-def test_a_unit_is_reapplied_from_the_restored_commit_after_another_ran_from_the_branch(recorded, expected):
-    pause = pause_after("v2 v1:source v2:unit")
-    assert repair_commit(pause, SimpleNamespace(source_commit=recorded)) == expected
+def test_the_repair_of_one_unit_keeps_the_restored_commit_but_outdates_approvals():
+    pause = pause_after("v3 v2:source:unit v1:source:unit")
+    assert (pause.restored_commit, pause.run) == ("v2", "2")

@@ -86,6 +86,7 @@ def test_a_failed_fix_warns_and_does_not_return_to_the_removed_commit(paused: Wo
 
 def test_a_failed_rollback_announces_its_pause_and_advises_a_retry(world: World) -> None:
     down = world.tmp / "down"
+    world.unit("smoke", dependsOn=["app"])
     world.environment().unit("app", script=f"test ! -e '{down}'", idempotent=True).initialise()
     good = world.reconcile().environment()["source"]
     release(world, "v2")
@@ -104,3 +105,18 @@ def test_only_the_rollback_has_a_command_until_there_is_a_fix(paused: World) -> 
     assert "This commit was rolled back" in run_script("nyl plan -e dev", paused.project, paused.environ)
     release(paused, "v2", approval="manual")
     assert "--approve" not in paused.report("status", "-e", "dev", exits=2).stdout
+
+
+@pytest.mark.parametrize("options", ["", " --unit app --unit db"])
+def test_status_continues_a_rollback_that_stopped_halfway(world, options):
+    for version in ("v1", "v2"):
+        world.environment().unit("other", script=f": {version}").unit("db", script=f": {version}", approval="manual")
+        release(world, version)
+        if version == "v1":
+            world.initialise()
+        world.reconcile("--approve", "db")
+    good = world.git("rev-parse", "HEAD^")
+    world.reconcile("--source", good, *options.split(), exits=2)
+
+    incident = world.report("status", "-e", "dev", exits=2).environment()["incident"]
+    assert incident["rollback"] == [f"nyl reconcile -e dev --source {good}{options} --no-destroy"]
