@@ -150,8 +150,8 @@ class DeploymentHistory:
         """Return the other source commits that were deployed after a run."""
         return {each.trailers[SOURCE_COMMIT] for each in self._runs_after(run)} - {run.source_commit}
 
-    def target(self, run: RecordedRun, failing: Set[str]) -> RollbackTarget:
-        """Describe a run for the rollback of the `failing` units."""
+    def target(self, run: RecordedRun, units: Set[str]) -> RollbackTarget:
+        """Describe a run for a rollback that includes at least these units."""
         promotions = (each for each in self._after(run) if each.trailers.get(OPERATION) == "promote")
         later = [each for revision in promotions for each in self._states.promotions_at(revision).values()]
         return RollbackTarget(
@@ -160,7 +160,7 @@ class DeploymentHistory:
             self._states.promotions_at(run.revision),
             tuple(later),
             is_worktree="worktreeSource" in parse_transition(self._message(run.revision)).summary,
-            only=self._units_to_restore(run, failing),
+            only=self._units_to_restore(run, units),
         )
 
     def secret_versions(self, run: RecordedRun) -> dict[str, Mapping[str, str]]:
@@ -169,13 +169,13 @@ class DeploymentHistory:
         documents = {unit: self._observed(unit, commit) for unit in run.record.ownership}
         return {unit: each.receipt.secret_versions for unit, each in documents.items() if each and each.receipt}
 
-    def _units_to_restore(self, run: RecordedRun, failing: Set[str]) -> tuple[str, ...]:
+    def _units_to_restore(self, run: RecordedRun, units: Set[str]) -> tuple[str, ...]:
         """Return the units that ran after a run, if the others have changes that --unit has kept back."""
         latest = next(self._runs())
         is_partial_rollback = latest.pause is not None and latest.pause.current_commit is None
         if is_partial_rollback and latest.source_commit == run.source_commit:
-            return tuple(sorted(failing | self._selected_results(latest).keys()))
-        selected = set(failing).union(*map(self._results, self._runs_after(run)))
+            return tuple(sorted({*units, *self._selected_results(latest)}.intersection(run.record.ownership)))
+        selected = set(units).union(*map(self._results, self._runs_after(run)))
         kept_back = waiting_units(self._unselected_results(run)) - selected
         return tuple(sorted(selected.intersection(run.record.ownership))) if kept_back else ()
 

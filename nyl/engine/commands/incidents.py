@@ -42,12 +42,13 @@ def with_incident(
     *,
     needs_import: bool = False,
     has_failed: bool = True,
+    selected: Set[str] = frozenset(),
 ) -> EnvironmentReport:
     """Add the last complete deployment and the rollback to a failed environment's section.
 
-    `attempted` is the commit of a run that the ledger's snapshot does not record, if there is one. Without
-    `has_failed`, the section changes only if the history shows a failure whose rollback has not finished. History that
-    cannot be read is reported as unknown, because an error must not hide the failure itself.
+    `attempted` is the commit of a run that the ledger's snapshot does not record, if there is one, and `selected` are
+    its units. Without `has_failed`, the section changes only if the history shows a rollback that has not finished.
+    History that cannot be read is reported as unknown, because an error must not hide the failure itself.
     """
     environment = prepared.environment
     # A preview has no rollback, because only `nyl preview up` deploys it.
@@ -63,7 +64,7 @@ def with_incident(
     try:
         incident = replace(incident, attempted=attempted or history.attempted_commit() or incident.attempted)
         incident, run = _find_run(history, incident, failing, suspects, section.pause, has_failed=has_failed)
-        target = None if run is None else history.target(run, failing)
+        target = None if run is None else history.target(run, failing | selected)
         if run and invocation.workspace.config.secrets.uses_sops:
             file = SecretsFile(invocation.workspace, prepared.name).current
             incident = replace(incident, rotated=_rotated_secrets(history.secret_versions(run), ledger, file, failing))
@@ -71,6 +72,10 @@ def with_incident(
         target = None
     if target is None:
         return _with_rotation_first(replace(section, incident=incident)) if has_failed else section
+    is_partial = section.pause is not None and section.pause.current_commit is None
+    if selected and is_partial and attempted == target.deployment.source_commit:
+        # The failed run was itself a rollback with --unit.
+        target = replace(target, only=tuple(sorted(selected)))
     incident = _with_commands(invocation, prepared, ledger, incident, target)
     return _with_rotation_first(replace(section, incident=incident))
 
@@ -99,7 +104,7 @@ def _find_run(
     if not (has_failed or has_work):
         return incident, None
     undone = history.later_commits(run) | {incident.attempted}
-    return replace(incident, undone=len(undone)), run
+    return replace(incident, undone=len(undone - {run.source_commit})), run
 
 
 def _with_commands(

@@ -159,7 +159,9 @@ class ReconcileRun(Run):
             return section
         from nyl.engine.commands.incidents import with_incident
 
-        return with_incident(self._invocation, prepared, self._resolver.ledger, section, section.source)
+        selected = {row.unit for row in section.units}
+        ledger = self._resolver.ledger
+        return with_incident(self._invocation, prepared, ledger, section, section.source, selected=selected)
 
     def early_lease(self) -> LeasePush | None:
         """Return the push that takes the lease on a remote, unless `report` has work to do before it."""

@@ -188,7 +188,7 @@ def _may_be_rolling_back(survey: Survey, report: EnvironmentReport, access: Stat
     record = survey.snapshot.environment_record
     if record is None or report.exit is Exit.OK:
         return False
-    if retried_units(survey.ledger, record.ownership):
+    if report.pause is not None or retried_units(survey.ledger, record.ownership):
         return True
     if any(promotion.rollback for promotion in survey.snapshot.promotions.values()) and record.undeployed_units:
         return True

@@ -117,6 +117,25 @@ def test_status_continues_a_rollback_that_stopped_halfway(world, options):
         world.reconcile("--approve", "db")
     good = world.git("rev-parse", "HEAD^")
     world.reconcile("--source", good, *options.split(), exits=2)
+    world.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "rollback")
 
     incident = world.report("status", "-e", "dev", exits=2).environment()["incident"]
     assert incident["rollback"] == [f"nyl reconcile -e dev --source {good}{options} --no-destroy"]
+
+
+def test_the_rollback_that_a_failed_run_prints_covers_the_units_that_it_selected(world):
+    down = world.tmp / "down"
+    world.environment().unit("other").unit("app", script=f"test ! -e '{down}'", idempotent=True).initialise()
+    good = world.reconcile().environment()["source"]
+    release(world.unit("other", script=": v2"), "v2")
+    world.reconcile()
+    down.touch()
+    [retry] = world.reconcile("--source", good, "--unit", "app", exits=3).environment()["incident"]["rollback"]
+    assert retry == f"nyl reconcile -e dev --source {good} --unit app --no-destroy"
+
+    down.unlink()
+    world.nyl(*retry.split()[1:])
+    world.unit("other", script=": v3").unit("app", script="exit 1", idempotent=True).commit()
+    [rollback] = world.reconcile(exits=3).environment()["incident"]["rollback"]
+    world.forget().nyl(*rollback.split()[1:])
+    assert sorted(world.ran()) == ["app", "other"]
