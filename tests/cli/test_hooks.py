@@ -63,7 +63,9 @@ def test_the_commands_that_programs_call_are_not_listed(world: World) -> None:
 
 @pytest.mark.slow
 def test_every_project_of_the_working_tree_is_validated(world: World) -> None:
-    world.nyl("init", str(world.root / "one"))
+    world.remove("nyl.toml")
+    for name in ("one", "two"):
+        world.nyl("init", str(world.root / name))
     assert world.nyl("hooks", "validate", cwd=world.root).stdout.count("valid: 1 environment") == 2
     world.write("one/environments/dev.yaml", "apiVersion: gitops.nyl/v1\nkind: Environment\n")
     assert "one/environments/dev.yaml" in world.nyl("hooks", "validate", cwd=world.root, exits=1).stderr
