@@ -31,6 +31,7 @@ from nyl.units.outcomes import (
 from nyl.units.streams import LastLines, MaskCommands, MaskedStream, Sink, Transcript, TranslatedStream, readable
 
 if TYPE_CHECKING:
+    from nyl.git.trees import TreeListing
     from nyl.units.source_project import SourceProject
     from nyl.units.stopping import StopRequest
 
@@ -108,6 +109,12 @@ class UnitContext:
     """For an execution in a preview: renders the unit's spec for a preview with another name, or returns None."""
     stops_with_sigint: bool = False
     """The driver sets this if its tools shut down as Terraform does. See `nyl.core.process.shutdown`."""
+    key_with: Callable[[Mapping[str, Any]], str] | None = None
+    """For an execution: returns the execution key that the unit would have with these spec fields."""
+    commits: Mapping[str, str] = field(default_factory=dict)
+    """For an execution: the commit of each source in `roots`."""
+    listings: "Mapping[str, TreeListing]" = field(default_factory=dict, repr=False)
+    """For an execution: all files of those commits, including the files that a private checkout lacks."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)

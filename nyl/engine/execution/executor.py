@@ -28,6 +28,7 @@ from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import project_secrets
+from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change
 from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.project.loading.environments import other_preview
@@ -106,6 +107,9 @@ class UnitExecutor(Struct, frozen=True):
             context.fingerprint = document.inputs.fingerprint
             context.execution_key = document.execution_key
             context.other_preview_spec = partial(_other_preview_spec, prepared, unit.name)
+            context.key_with = partial(_key_with, unit, document)
+            context.commits = {source: content.commit for source, content in place.contents.items()}
+            context.listings = {source: content.entries for source, content in place.contents.items()}
             apply = partial(execute, unit.driver, resolved, context)
             if hasattr(unit.driver.execute, "confirms"):
                 return _apply_confirmed(approved_digest, context, resolved, apply, policies)
@@ -511,6 +515,10 @@ def _is_tool_failure(outcome: object) -> bool:
     if isinstance(outcome, Failed):  # a version manager's shim may download the tool
         return outcome.category in (FailureCategory.EXECUTION, FailureCategory.VERSION)
     return isinstance(outcome, Uncertain | Unknown)
+
+
+def _key_with(unit: CheckedUnit, document: DesiredUnit, fields: Mapping[str, Any]) -> str:
+    return execution_key(unit.driver, {**document.resolved_spec, **fields}, document.inputs)
 
 
 def _other_preview_spec(prepared: PreparedEnvironment, unit: str) -> Mapping[str, Any] | None:
