@@ -3,7 +3,7 @@
 import json
 import posixpath
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 from typing import Any
@@ -17,7 +17,7 @@ from nyl.core.text import enumerated
 from nyl.core.tool_result import ToolResult
 from nyl.project.resources import UNITS
 from nyl.units.claims import ClaimSource
-from nyl.units.commands.named_files import command_paths, tracked_file
+from nyl.units.commands.named_files import command_paths, named_directory, tracked_file
 from nyl.units.commands.steps import (
     ARGV,
     arguments,
@@ -336,11 +336,7 @@ def _check_inputs(spec: Mapping[str, Any], source: DeclaredSource, _project: Dec
     """Return warnings and what a partial checkout needs. `spec.files` alone is keyed. Raises NYL-SOURCE-INPUT."""
     directory = _working_directory(spec.get("workingDir", "."), source)
     declared = source.files
-    warnings = list(_symlink_warnings(source, declared))
-    used = {tracked_file(source.tree, path) for path in command_paths(arguments(spec["command"]), directory)}
-    unlisted = sorted(path for path in used - declared if path)
-    if unlisted:
-        warnings.append(_unlisted(source, "The command uses", unlisted))
+    warnings = [*_symlink_warnings(source, declared), *_command_warnings(spec, source, directory)]
     program = arguments(spec["command"])[0]
     looks_unsplit = " " in program and not program.startswith("/")
     if looks_unsplit and not tracked_file(source.tree, posixpath.join(directory, program)):
@@ -350,6 +346,34 @@ def _check_inputs(spec: Mapping[str, Any], source: DeclaredSource, _project: Dec
     added = _partial_checkout(spec, source, directory) - declared if is_partial(spec) else frozenset()
     submodules = added.intersection(source.tree.entries.submodules)
     return DiscoveredInputs(submodules, added, warnings=tuple(warnings), unused=added)
+
+
+def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, directory: str) -> Iterator[Diagnostic]:
+    """Warn about the files and directories in `spec.command` whose changes would not run the unit."""
+    argv = arguments(spec["command"])
+    used = (tracked_file(source.tree, path) for path in command_paths(argv, directory))
+    unlisted = {file for file in used if file} - source.files
+    # A fingerprint may cover a directory in place of `spec.files`.
+    words = frozenset[str]() if "fingerprint" in spec else command_paths(argv, "")
+    paths = (word for word in words if "/" in word)
+    unlisted |= _unlisted_directories(paths, source, directory) - {source.directory}
+    if unlisted:
+        yield _unlisted(source, "The command uses", sorted(unlisted))
+    # A word without a slash may not be a path, as in `docker restart web` or `jq .`, so any `spec.files` settles it.
+    elif "files" not in spec and (possible := _unlisted_directories(words, source, directory)):
+        fix = "list the files that the command reads in `spec.files`, or set `files: []`; the unit then runs again"
+        yield replace(_unlisted(source, "The command may use", sorted(possible)), fix=fix)
+
+
+def _unlisted_directories(words: Iterable[str], source: DeclaredSource, directory: str) -> set[str]:
+    """Return the directories among a command's words from which `spec.files` selects no file."""
+    named = {named_directory(source.tree, word, directory) for word in words}
+    return {path for path in named if path is not None and not _selects_from(source, path)}
+
+
+def _selects_from(source: DeclaredSource, directory: str) -> bool:
+    prefix = posixpath.join(directory, "")
+    return any(file.startswith(prefix) for file in source.files)
 
 
 def _partial_checkout(spec: Mapping[str, Any], source: DeclaredSource, directory: str) -> frozenset[str]:
@@ -399,11 +423,11 @@ def _as_declared(source: DeclaredSource, path: str) -> str:
 
 
 def _unlisted(source: DeclaredSource, subject: str, paths: Sequence[str]) -> Diagnostic:
-    names = enumerated(_as_declared(source, path) for path in paths)
+    names = enumerated("./" if path == source.directory else _as_declared(source, path) for path in paths)
     return Diagnostic(
         Code.INPUT_UNTRACKED,
         f"{subject} {names}, which `spec.files` does not cover. Changes there do not run the unit again.",
-        f"add {names} to `spec.files`; the unit then runs again",
+        f"add {names} to `spec.files`, with any other files that the command reads; the unit then runs again",
         Severity.WARNING,
     )
 

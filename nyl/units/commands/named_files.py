@@ -48,6 +48,8 @@ _COMPUTED = "**"
 _SUFFIX = re.compile(r"^(?=\.\w+$)")
 """The start of a word that a program appends to a name, as in `name + ".json"`."""
 _PATTERN = re.compile(r"[\w./@+*-]+")
+_EXPANDED = re.compile(r"[*?\[{$]")
+"""The start of a wildcard or a variable."""
 
 
 class StepChanges(Struct, frozen=True):
@@ -218,6 +220,20 @@ def command_paths(argv: tuple[str, ...], directory: str) -> frozenset[str]:
     return frozenset(_used_paths(argv, directory))
 
 
+def named_directory(tree: SourceTree, word: str, directory: str) -> str | None:
+    """Return the tracked directory that a word such as `./chart` or `sql/*.sql` refers to, starting at `directory`."""
+    if expanded := _EXPANDED.search(word):
+        word = posixpath.dirname(word[: expanded.start()])
+    if not word:
+        return None
+    path = tree.resolve(posixpath.join(directory, word)).path
+    if path is None:
+        return None
+    # A directory that contains only a file such as `.gitkeep` receives the command's results.
+    has_sources = any(not posixpath.basename(file).startswith(".") for file, _ in tree.entries.under(path))
+    return path if has_sources else None
+
+
 def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
     """Yield the paths from the repository root that a command's words may refer to."""
     program = posixpath.basename(argv[0])
@@ -228,6 +244,7 @@ def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
             yield from _script_paths(word, directory)
         elif previous in _DIRECTORY_OPTIONS:
             implied_in = word
+            words.append(f"{word}/")
         elif program not in ("echo", "printf") and previous not in (">", ">>"):
             words += [word, word.partition("=")[2]]
     if "-f" not in argv:
@@ -251,6 +268,8 @@ def _script_paths(script: str, directory: str) -> Iterator[str]:
                 continue
             if argv[:1] == ["cd"]:
                 directory = posixpath.join(directory, argv[-1])
+                if not directory.startswith("/"):
+                    yield f"{directory}/"
             elif argv:
                 yield from _used_paths(argv, directory)
             argv = []

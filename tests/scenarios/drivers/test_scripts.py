@@ -133,7 +133,7 @@ def test_unlisted_scripts_and_symlink_targets_are_reported(world: World) -> None
     warnings = messages(world.report("validate"), "NYL-INPUT-UNTRACKED").splitlines()
     assert [warning.partition(", which")[0] for warning in warnings] == [
         "The command uses scripts/a.sh",
-        "The command uses web/Makefile, web/run.py",
+        "The command uses web, web/Makefile, web/run.py",
         "The symlink web/conf points to shared/conf",
     ]
     (world.root / "web/out").symlink_to("../../outside")

@@ -1,4 +1,4 @@
-"""Which changes to files reach a Command's `verify` and `teardown` steps."""
+"""The files that a Command's steps name: warnings about unlisted ones, and changes that reach a later step."""
 
 from hashlib import sha1
 
@@ -6,7 +6,9 @@ import pytest
 
 from nyl.core.cache import Cache
 from nyl.git.trees import TreeListing
+from nyl.units.commands.driver import CommandDriver
 from nyl.units.commands.named_files import NamedFiles, StepChanges
+from nyl.units.inputs import DeclaredSource
 from nyl.units.source_tree import SourceTree
 
 SPEC = {"command": ["sh", "up.sh"], "teardown": ["sh", "down.sh"]}
@@ -128,3 +130,35 @@ def test_paths_are_relative_to_the_project():
     assert changes({}, {"infra/down.sh": ""}, {"infra/down.sh": "new", "down.sh": "new"}, "infra").changed == (
         "infra/down.sh",
     )
+
+
+@pytest.mark.parametrize("project", ["", "shop/"])
+@pytest.mark.parametrize(
+    ("command", "spec", "warning"),
+    [
+        ("cp -r web/. /srv/www", {}, "uses web"),
+        (["helm", "upgrade", "web", "./chart"], {}, "uses chart"),
+        ("kubectl apply --kustomize=k8s/prod", {"files": ["web/index.html"]}, "uses k8s/prod"),
+        ('kubectl apply -k "k8s/$NYL_ENVIRONMENT"', {}, "uses k8s"),
+        ('for f in sql/*.sql; do psql -f "$f"; done', {}, "uses sql"),
+        ("cd web && vercel deploy", {}, "uses web"),
+        ("tar -C web -c .", {}, "uses web"),
+        ("helm upgrade web ../chart", {"workingDir": "web"}, "uses chart"),
+        ("cp -r web /srv/www", {}, "may use web"),
+        ("docker build .", {}, "may use ./"),
+        ("docker restart web", {"files": []}, None),
+        ("rsync -a ./ k8s/ host:", {"files": ["k8s/prod/app.yaml"]}, None),
+        ("cp -r web/. /srv/www", {"fingerprint": "git rev-parse HEAD:web"}, None),
+        ("cp /etc/hosts out/", {}, None),
+        ("cd /web; ls chart/", {}, None),
+        ('echo web/; curl "$URL/web" https://example.com/web', {}, None),
+    ],
+)
+def test_a_directory_from_which_files_selects_nothing_is_reported(project, command, spec, warning):
+    files = ("web/index.html", "chart/Chart.yaml", "k8s/prod/app.yaml", "sql/1.sql", "out/.gitkeep")
+    matches = {file: (project + file,) for file in spec.get("files", ())}
+    source = DeclaredSource(tree({project + file: "" for file in files}), project.rstrip("/"), matches)
+    found = CommandDriver().inputs({"command": command, **spec}).files[0].discover(source, source)
+    expected = [f"The command {warning}"] if warning else []
+    assert [each.message.partition(", which")[0] for each in found.warnings] == expected
+    assert not found.required | found.possible
