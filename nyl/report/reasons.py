@@ -206,7 +206,7 @@ def _wait_text(unit: UnitReport, wait: ProducerWait) -> str:
         return f"runs again if {_names(wait.reruns_with)} {'runs' if len(wait.reruns_with) == 1 else 'run'}"
     if wait.reads:
         return f"runs after {_names(wait.reads)} if {'its' if len(wait.reads) == 1 else 'their'} outputs change"
-    return f"checked again after {_names(wait.producers)}"
+    return f"waits for {_names(wait.producers)}, but `dependsOn` repeats a unit only with `rerun: true`"
 
 
 def _names(names: Sequence[str]) -> str:

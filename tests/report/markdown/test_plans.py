@@ -74,6 +74,10 @@ def test_unplanned_units_are_counted_and_explained() -> None:
     [
         ({"changed": Explanation(files=("~b.sh",))}, "**run later** | `b.sh` changed; runs after `db`"),
         ({"wait": ProducerWait(("db",), has_receipt=False)}, "**run later** | not deployed yet; runs after `db`"),
+        (
+            {"wait": ProducerWait(("db",))},
+            "**may run** | waits for `db`, but `dependsOn` repeats a unit only with `rerun: true`",
+        ),
         ({"preview": Preview()}, "**run later** | runs after `db`"),
         ({"preview": Preview(("spec.id",))}, "**may run** | runs after `db` if its outputs change"),
         ({"preview": Preview(if_outputs_change=True)}, "**may run** | runs after `db` if its outputs change"),
