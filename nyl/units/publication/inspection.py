@@ -25,6 +25,7 @@ from nyl.units.publication.pods import (
 from nyl.units.publication.suspects import candidates, explained
 
 _MAX_EXPLAINED = 10
+_UNCHECKED = "Argo CD reports it as healthy, but nyl cannot check for a crash loop"
 _PODS, _REPLICA_SETS, _EVENTS = "pods", "replicasets.apps", "events"
 
 
@@ -38,12 +39,12 @@ class PodInspector:
         self._listed: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
         self._denied: set[tuple[str, str]] = set()
         self._earlier_attempts: dict[Resource, PodProblem] = {}
-        self._has_failed = False
-        """Whether a query of the latest explanation failed. The rest are skipped, because each can take minutes."""
+        self._failure: QueryFailed | None = None
+        """The latest explanation's failed query. The rest are skipped, because each can take minutes."""
 
     def explain(self, rollout: Rollout, healthy: Iterable[LiveApplication] = ()) -> Rollout:
         """Add causes to the findings, and a finding for each of the `healthy` Applications whose containers crash."""
-        self._has_failed = False
+        self._failure = None
         first = rollout.findings[:_MAX_EXPLAINED]
         findings = [*map(self._explained, first), *rollout.findings[_MAX_EXPLAINED:]]
         unstable = [each for each in map(self._explained, self._restarting(healthy)) if each.state > State.HEALTHY]
@@ -51,7 +52,7 @@ class PodInspector:
 
     def explain_early(self, rollout: Rollout) -> Rollout:
         """Explain the findings whose Pods can be listed. A wait repeats this, so it does not repeat a failed query."""
-        if self._has_failed:
+        if self._failure:
             return Rollout()
         return self.explain(Rollout(tuple(filter(self._may_list_pods, rollout.findings))))
 
@@ -60,7 +61,15 @@ class PodInspector:
         namespaces = sorted(namespace for namespace, resource in self._denied if resource != _EVENTS)
         if not namespaces:
             return None
-        return Obstacle("Argo CD reports it as healthy, but nyl cannot check for a crash loop", _grant(namespaces[0]))
+        return Obstacle(_UNCHECKED, _grant(namespaces[0]))
+
+    def failed_query(self) -> Obstacle | None:
+        """Return kubectl's error if the latest explanation could not read the Pods."""
+        # A Cluster without `live.context` has opted out of the inspection.
+        if self._failure is None or self._destination.cluster is None:
+            return None
+        fix = f"check that kubectl can reach the target's Cluster with the context `{self._destination.cluster}`"
+        return Obstacle(f"{_UNCHECKED}: {str(self._failure).rstrip('.')}", fix)
 
     def _may_list_pods(self, finding: UnhealthyApplication) -> bool:
         return any(runs_pods(each) and (each.namespace, _PODS) not in self._denied for each in finding.suspects)
@@ -92,7 +101,7 @@ class PodInspector:
         if finding.command or not finding.suspects:  # It is explained already, or is not about objects.
             return finding
         wanted = [each for each in candidates(finding.suspects) if each.health is None or runs_pods(each)]
-        if not self._has_failed:
+        if not self._failure:
             self._objects |= self._destination.read_resources(wanted)
         workloads = list(filter(runs_pods, wanted))
         namespaces = sorted({each.namespace for each in workloads})
@@ -126,7 +135,7 @@ class PodInspector:
 
     def _update(self, namespace: str, resource: str, *options: str) -> bool:
         """List a resource again, and return whether that succeeded."""
-        if self._has_failed or (namespace, resource) in self._denied:
+        if self._failure or (namespace, resource) in self._denied:
             return False
         try:
             self._listed[namespace, resource] = self._destination.list_objects(namespace, resource, *options)
@@ -135,8 +144,8 @@ class PodInspector:
             line = f"Cannot list {resource} in namespace {namespace}, so a crash loop or its cause may go unnoticed"
             show_progress(self._destination.context, line)
             return False
-        except QueryFailed:
-            self._has_failed = True
+        except QueryFailed as error:
+            self._failure = error
             return False
         return True
 

@@ -72,6 +72,9 @@ def await_rollout(
         _report(unit, context, failures, State.FAILED)
         return {HEALTHY: "fail"}
     if rollout.state is State.HEALTHY:
+        # A job that reaches only Argo CD must still deploy, so Argo CD's verdict is recorded.
+        if obstacle := watch.inspector.failed_query():
+            _warn(unit, context, obstacle)
         return {HEALTHY: "pass"}
     if context.cancellation.cancelled:
         _report(unit, context, rollout.findings, State.FAILED, "the run was cancelled")
@@ -93,7 +96,7 @@ def verify_rollout(
         return Verified(False, health="unknown")
     _report(unit, context, rollout.findings, State.DEGRADED)
     if rollout.state is State.HEALTHY:
-        if obstacle := watch.inspector.missing_access():
+        if obstacle := watch.inspector.failed_query() or watch.inspector.missing_access():
             _warn(unit, context, obstacle)
         return Verified(False, health="healthy", attestations={HEALTHY: "pass"})
     if rollout.state >= State.DEGRADED:

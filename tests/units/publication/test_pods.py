@@ -322,6 +322,21 @@ def test_a_verification_warns_if_it_cannot_look_for_a_crash_loop(watch, monkeypa
     assert ("cannot check for a crash loop" in str(warnings)) == bool(errors)
 
 
+@pytest.mark.parametrize(("live_context", "count"), [("test", 2), (None, 0)])
+def test_a_failed_query_for_pods_is_a_warning_with_kubectls_error(watch, monkeypatch, live_context, count):
+    cluster = Cluster("crash-loop-stopped")
+    cluster.cluster = live_context
+    cluster.errors["pods"] = QueryFailed("i/o timeout")
+    warnings = []
+    monkeypatch.setattr(rollout, "read_tree", lambda *_: (None, None))
+    monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
+    monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: warnings.append(obstacle.problem))
+    context = SimpleNamespace(deadline=None, cancellation=SimpleNamespace(cancelled=False))
+    assert rollout.await_rollout(None, context, None, None) == {"healthy": "pass"}
+    assert rollout.verify_rollout(None, context, None, None).attestations == {"healthy": "pass"}
+    assert warnings == ["Argo CD reports it as healthy, but nyl cannot check for a crash loop: i/o timeout"] * count
+
+
 def test_an_unreachable_destination_delays_a_wait_only_once():
     cluster = Cluster("crash")
     cluster.errors["pods"] = QueryFailed("i/o timeout")
