@@ -5,6 +5,7 @@ from functools import cached_property
 
 from msgspec import Struct
 
+from nyl.core.clock import NETWORK, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.faults import point
@@ -16,13 +17,14 @@ from nyl.git.history import fetch_commit, is_ancestor, search_history
 from nyl.git.objects import ObjectReader
 from nyl.git.remote.remotes import Remote, explain_push_failure
 from nyl.git.trees import TreeEntry, TreeListing
-from nyl.git.updates import PushResult, RefStore, RefUpdate, always
+from nyl.git.updates import PushResult, RefStatus, RefStore, RefUpdate, always
 from nyl.kubernetes.model.index import Index, decode
 from nyl.kubernetes.model.layout import INDEX_PATH
 from nyl.kubernetes.model.tree import NOT_A_FILE, FileFacts, RenderedTree, TreeChanges
 from nyl.project.files.paths import ancestor_directories
 
 _FILE = "100644"
+_PUSH_ATTEMPTS = 3
 _NO_FILES = TreeListing(b"")
 
 
@@ -214,7 +216,7 @@ def push_tree_changes(
 ) -> str:
     """Commit and push changes under the prefix, and return the commit. A value of None removes the file.
 
-    `go_on` decides whether to retry a push that got no response. Raises NYL-PUBLISH-OUTPACED if the branch moved,
+    `go_on` decides whether to retry a push that failed. Raises NYL-PUBLISH-OUTPACED if the branch moved,
     NYL-PUSH-REFUSED, NYL-REMOTE-UNAVAILABLE, and NYL-PUBLISH-UNKNOWN, the only case in which the push may have
     succeeded.
     """
@@ -227,7 +229,7 @@ def push_tree_changes(
     was_required = signing.is_required
     commit = CommitWriter(place.refs.repository).write([spec])[0]
     point("after publication commit")
-    result = place.refs.push([RefUpdate(place.ref, commit, published.commit)], go_on)
+    result = _push(place.refs, RefUpdate(place.ref, commit, published.commit), go_on)
     point("after publication push")
     # A push can succeed although its response is lost, and a retry is then rejected because the branch has moved.
     if not result.accepted and not _was_pushed(place, commit, result):
@@ -259,6 +261,19 @@ def publication_message(tree: RenderedTree, changes: TreeChanges, version: str) 
 def with_trailers(lines: Sequence[str], trailers: Mapping[str, str]) -> str:
     """Build a commit message from lines and trailers."""
     return "\n".join([*lines, "", *(f"{name}: {value}" for name, value in trailers.items())]) + "\n"
+
+
+def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushResult:
+    """Push, and retry a rejection that has no known cause. Git hosts report some internal errors as rejections."""
+    for attempt in attempts(refs.repository.clock.sleep, _PUSH_ATTEMPTS, NETWORK):
+        if attempt > 1 and not go_on():  # The run may have been cancelled during the pause.
+            break
+        result = refs.push([update], go_on)
+        # After a lost response, the caller must find out whether an earlier try succeeded.
+        is_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
+        if not is_rejected or explain_push_failure(result):
+            break
+    return result
 
 
 def _was_pushed(place: BranchPlace, commit: str, result: PushResult) -> bool:

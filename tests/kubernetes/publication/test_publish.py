@@ -322,6 +322,15 @@ def test_a_publication_that_arrived_counts_though_another_writer_built_on_it_sin
     assert deploy.git("rev-parse", f"{REF}~1") == arrived
 
 
+def test_a_publication_survives_one_rejection(deploy: DeployBranch) -> None:
+    hook = deploy.scene.origin / "hooks" / "update"
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text('#!/bin/sh\nrm "$0"\necho fatal error in commit_refs\nexit 1\n')
+    hook.chmod(0o755)
+    assert deploy.publish(rendered({WEB: "a"})) == deploy.git("rev-parse", REF)
+    assert not hook.exists()
+
+
 def test_a_rejected_push_names_ref_and_reason(deploy: DeployBranch) -> None:
     hook = deploy.scene.origin / "hooks" / "update"
     hook.parent.mkdir(exist_ok=True)
