@@ -107,10 +107,17 @@ def test_every_spelling_of_the_projects_url_gets_the_jobs_token(world: World, ho
     assert host.tokens(REPOSITORY) == {TOKEN}
 
 
-@pytest.mark.parametrize(("token", "fix"), [("", "set `github.git_token`"), ("expired-token", "has not expired")])
-def test_the_error_for_an_inaccessible_repository_names_the_setting(host: GitHost, token: str, fix: str) -> None:
+@pytest.mark.parametrize(
+    ("variables", "fix"),
+    [
+        ({"NYL_GIT_TOKEN": ""}, "set `github.git_token`"),
+        ({"NYL_GIT_TOKEN": "expired-token"}, "has not expired"),
+        ({"NYL_GIT_TOKEN": "", "GITHUB_ACTOR": "dependabot[bot]"}, "as a Dependabot secret"),
+    ],
+)
+def test_the_error_for_an_inaccessible_repository_names_the_setting(host: GitHost, variables: dict, fix: str) -> None:
     with pytest.raises(NylError) as caught:
-        fetch(host, host.checkout(), host.add(MODULES), {"NYL_GIT_TOKEN": token})
+        fetch(host, host.checkout(), host.add(MODULES), variables)
     assert fix in str(caught.value.diagnostic.fix)
     assert host.tokens(MODULES) <= {"expired-token"}
 

@@ -212,6 +212,11 @@ def _remote_format(project: Repository, url: str, timeout: float) -> str:
 def _token_fix(project: Repository, url: str) -> str | None:
     if _other_repository_server(project, url) is None or not project.settings.rewrite(url).startswith("http"):
         return None
+    if project.gateway.variables.get("GITHUB_ACTOR") == "dependabot[bot]":
+        return (
+            "store a valid read-only token as a Dependabot secret, because Dependabot's runs receive no other secrets: "
+            "run `gh secret set NAME --app dependabot`, where NAME is the value of `github.git_token` in nyl.toml"
+        )
     if project.gateway.variables.get(_TOKEN):
         return f"check the URL, and that the token in `github.git_token` or {_TOKEN} has access and has not expired"
     return (
