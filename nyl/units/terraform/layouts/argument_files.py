@@ -32,17 +32,18 @@ def file_deployments(
 ) -> list[RootDeployment]:
     """Return a deployment for each environment that a module's files name, or for the one that its directory names.
 
-    `others` has the names of the other root modules. A file outside every module is theirs if its path contains one.
+    `others` has the names of all root modules. A file outside every module belongs to the one in its path.
     """
     variables, backends = _candidates(root, files, others)
     labels = _labels(root, variables) | _labels(root, backends)
     names = [environment] if environment else _environment_names(variables, backends, labels)
     var_groups, backend_groups = (_group(group, labels, names) for group in (variables, backends))
+    unconfirmed = list(_unconfirmed_environments(root, var_groups, backend_groups, others))
     deployments = []
     for name in [*names] if names else (None,):
         var_files, var_problems = _select_variables(root, name, var_groups)
         backend_files, backend_problems = _select_backends(name, backend_groups)
-        problems = [*var_problems, *backend_problems]
+        problems = [*var_problems, *backend_problems, *unconfirmed]
         is_fixed = not environment and not backend_groups.keys() - {None} and not root.has_computed_backend
         if is_fixed and len(names) == 1 and not any(file.names & root.required for file in var_files):
             problems.append(_is_used_question(var_files))
@@ -214,6 +215,27 @@ def _select_backends(name: str | None, groups: _Groups) -> tuple[list[ArgumentFi
         fix = "add it to spec.backendFiles, or put the settings in spec.backend"
         problems.append(question(f"Which backend file does {name} use? Only other environments have one.", fix))
     return selected, problems
+
+
+def _unconfirmed_environments(
+    root: RootFacts, variables: _Groups, backends: _Groups, modules: Collection[str]
+) -> Iterator[AdoptionProblem]:
+    """Request a review if only shared backend files name a module's environments. It may be deployed in just one."""
+    names = sorted(name for name in backends if name)
+    if len(modules) < 2 or len(names) < 2:
+        return
+    has_own_variables = any(name is not None for name in variables)
+    if not has_own_variables and all(_is_shared_backend(root, file) for name in names for file in backends[name]):
+        text = "Is the module deployed in every environment? They were inferred only from shared backend files."
+        yield AdoptionProblem(text, "keep only the environments that you deploy it to in spec.enabled")
+
+
+def _is_shared_backend(root: RootFacts, file: ArgumentFile) -> bool:
+    """Return whether neither a backend file's path nor its settings are specific to one module."""
+    if file.module is not None or not file.names.isdisjoint({"key", "prefix"}):
+        return False
+    name = set(words(posixpath.basename(root.directory))) - _GENERIC
+    return not (name and name <= set(words(_relative(root, file))))
 
 
 def _conflicts(files: Sequence[ArgumentFile], field: str) -> Iterator[AdoptionProblem]:
