@@ -57,6 +57,7 @@ nav:
       - Set up GitHub Actions: integrations/github.md
       - Plans on pull requests: integrations/github-pull-requests.md
       - Deploy from GitHub: integrations/github-deployments.md
+      - Deploy after your tests: integrations/github-tests.md
       - Other GitHub setups: integrations/github-setups.md
       - The GitHub Action: integrations/action.md
       - Notifications: integrations/notifications.md

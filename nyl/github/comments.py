@@ -139,6 +139,16 @@ def current_pull_request(github: GitHub, target: CommentTarget) -> PullRequest:
     return github.ask(Asked(f"read pull request {target.repository}#{target.number}", "pull-requests: read"), read)
 
 
+def has_label(github: GitHub, target: CommentTarget, name: str) -> bool:
+    """Return whether a pull request has a label now, ignoring case as GitHub does. Raises client errors."""
+
+    def read() -> bool:
+        labels = github.repository(target.repository).get_pull(target.number).labels
+        return any(label.name.casefold() == name.casefold() for label in labels)
+
+    return github.ask(Asked(f"read the labels of {target.repository}#{target.number}", "pull-requests: read"), read)
+
+
 def commit_pull_requests(github: GitHub, repository: str, sha: str) -> tuple[PullRequest, ...]:
     """Return a commit's open and closed pull requests. Raises client errors."""
     asked = Asked(f"read the pull requests for commit {sha} in {repository}", "pull-requests: read")

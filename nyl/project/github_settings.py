@@ -45,6 +45,8 @@ class GitHubPreview(GitHubEnvironment, frozen=True):
 
     template: str | None = None
     """The EnvironmentTemplate for pull requests. Required if the project has several."""
+    label: str | None = None
+    """The label that a pull request needs to get a preview."""
 
 
 class GitHubSettings(Struct, frozen=True):
@@ -77,6 +79,8 @@ class GitHubSettings(Struct, frozen=True):
     packages: tuple[str, ...] = ()
     """The driver packages that the Action installs next to nyl."""
     preview: GitHubPreview = GitHubPreview()
+    needs: str | None = None
+    """The file name of the workflow that must succeed before a merge or an approval deploys."""
 
     @property
     def plans_separately(self) -> bool:
@@ -117,6 +121,7 @@ def github_settings(reader: _Reader, table: Mapping[str, Any]) -> GitHubSettings
     forms: dict[str, tuple[Callable[[Any], Any], str]] = {
         "stages": (_as_lines, 'a list with one string per stage, such as `["dev", "*", "prod-*"]`'),
         "python": (_matching(r"system|3\.(1[1-9]|[2-9]\d)(\.\d+)?"), '`"system"`, or a quoted version from `"3.11"`'),
+        "needs": (_matching(r"[\w.-]+\.ya?ml"), 'the name of one file in .github/workflows, such as `"ci.yml"`'),
         "separate_plans": (_as_boolean, "true or false"),
         "cache_providers": (_as_boolean, "true or false"),
         "verify_schedule": (_as_schedule, 'a cron expression such as `"17 4 * * MON-FRI"`, or `""` for no schedule'),
@@ -138,9 +143,10 @@ def github_settings(reader: _Reader, table: Mapping[str, Any]) -> GitHubSettings
         reader.only(section, f"github.environments.{name}", _JOB_KEYS)
         environments[name] = _job_settings(reader, section, f"github.environments.{name}")
     preview = fields["preview"] or {}
-    reader.only(preview, "github.preview", (*_JOB_KEYS, "template"))
+    reader.only(preview, "github.preview", (*_JOB_KEYS, "template", "label"))
     template = reader.take(preview, "github.preview", "template", None, _matching(r"\S+"), "a template's name")
-    fields["preview"] = {"template": template, **_job_settings(reader, preview, "github.preview")}
+    label = reader.take(preview, "github.preview", "label", None, _as_label, 'one label, such as `"preview"`')
+    fields["preview"] = {"template": template, "label": label, **_job_settings(reader, preview, "github.preview")}
     fields |= {"environments": environments, **_job_settings(reader, table, "github")}
     return convert({key: value for key, value in fields.items() if value is not None}, GitHubSettings)
 
@@ -184,6 +190,14 @@ def _as_schedule(value: Any) -> str:
                 ):
                     raise ValueError(value)
     return " ".join(value.split())
+
+
+def _as_label(value: Any) -> str:
+    """Accept one line of text. GitHub would evaluate `${{` in a job's condition, even in quotes."""
+    label = str.strip(value)
+    if len(label.splitlines()) != 1 or re.search(r"\$\{\{|[\x00-\x1f\x7f-\x9f]", label):
+        raise ValueError(value)
+    return label
 
 
 def _as_boolean(value: Any) -> bool:

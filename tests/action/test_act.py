@@ -47,6 +47,14 @@ output "url" {
   value = "https://example.com"
 }
 """
+CI = """\
+on: workflow_call
+permissions: {}
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    steps: [{run: echo "Tested $GITHUB_SHA"}]
+"""
 ENVIRONMENTS = ("staging", "production")
 
 
@@ -167,11 +175,14 @@ def test_a_merge_deploys_in_one_run_and_destroys_only_what_was_seen(shop: Shop, 
     assert shop.deployed("disk", "id") == disks
 
     # The reverted pull request's comment does not cover a replacement that is pushed directly.
-    # The same digest approves it and waives a policy.
+    # The same digest approves it and waives a policy. These runs also wait for the team's workflow.
     shop.place("c")
     conftest_policy(world, NO_DELETIONS, enforcement="approval")
+    world.write("nyl.toml", (world.root / "nyl.toml").read_text().replace("[github]", '[github]\nneeds = "ci.yml"'))
+    world.write(".github/workflows/ci.yml", CI).nyl("update", "github")
     pushed = world.commit()
     log = shop.deploy(exits=1)
+    assert log.index(f"Tested {pushed}") < log.index("Validate and plan")
     assert shop.deployed("disk", "id") == disks
     assert ("terraform_data.disk must not be deleted" in log, "Reconcile production" in log) == (True, False)
     [digests] = set(re.findall(r"run nyl-approve for staging with the digests (\S+)", log))

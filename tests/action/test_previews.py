@@ -1,6 +1,7 @@
 """`nyl-preview` and the Action's `preview` command on a simulated GitHub."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 import yaml
@@ -95,6 +96,28 @@ def test_any_job_of_a_pull_request_follows_its_current_state(world: World, githu
     assert github.preview(broken), github.log
     assert (services(world), world.state_refs(), "was removed" in comment.body) == ([], {}, True)
     assert (github.api.comments, plan.body.endswith("A plan")) == ([plan, comment], True)
+
+
+def test_a_preview_exists_while_its_pull_request_has_the_label(world: World, github: Hosting) -> None:
+    world.write("nyl.toml", f'{SETTINGS}label = "Let\'s: see"').nyl("update", "github")
+    request = Pull()
+    push_to(github, request)
+
+    def event(action: str, label: str | None = None) -> Event:
+        pushed = pull_request(request.head_sha, head=request.head_sha)
+        pushed.payload["pull_request"]["labels"] = [{"name": name} for name in request.labels]
+        return replace(pushed, payload={**pushed.payload, "action": action, "label": label and {"name": label}})
+
+    assert (github.preview(event("opened")), github.started) == (True, [])
+    request.labels = ("let's: SEE", "bug")
+    assert (github.preview(event("labeled", "bug")), github.started) == (True, [])
+    pushed = event("synchronize")
+    assert (github.preview(event("labeled", "let's: SEE")), services(world)) == (True, ["pr-7"])
+
+    request.labels = ("bug",)
+    assert (github.preview(event("unlabeled", "let's: SEE")), services(world)) == (True, [])
+    assert "was removed" in github.api.comments[0].body
+    assert (github.preview(pushed), github.started, services(world)) == (True, ["Preview"], [])
 
 
 def test_the_comment_shows_a_failed_test_and_a_producer_that_was_removed(world: World, github: Hosting) -> None:

@@ -129,6 +129,7 @@ class ActionInputs:
     unit: str = ""
     id: str = ""
     on_pause: OnPause = OnPause.WARN
+    preview_label: str = ""
 
     @property
     def is_deploy(self) -> bool:
@@ -235,6 +236,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         fail_on_waiting=reader.flag("fail-on-waiting", None),
         token=reader.text("github-token"),
         preview=reader.flag("preview", True),
+        preview_label=reader.text("preview-label"),
         compare=reader.flag("compare", False),
         plan_file=reader.text("plan-file"),
         approve_plan=reader.flag("approve-plan", False),

@@ -16,8 +16,9 @@ from nyl.git.repository import remote_name
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import PREVIEW_REFS, Environment
-from nyl.project.scaffold.existing_workflows import generation_options
+from nyl.project.scaffold.existing_workflows import generated_call, generation_options
 from nyl.project.scaffold.github_workflows import job_environments, uses_ghcr
+from nyl.project.scaffold.needed_workflow import needed_workflow
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, github_files, tool_warnings
 from nyl.project.scaffold.workflow_templates import PREVIEW_ENVIRONMENT, PREVIEW_WORKFLOW, Usage
 from nyl.project.scaffold.workflow_updates import Update, apply_update, plan_update, retired_pins
@@ -60,6 +61,7 @@ def project_usage(workspace: Workspace, settings: GitHubSettings) -> Usage:
         environments=tuple(sorted(environments)),
         cache_directory=project.config.cache_dir if may_cache else None,
         uses_ghcr=uses_ghcr(project),
+        needed=needed_workflow(github_files(workspace.root), project),
     )
 
 
@@ -184,17 +186,21 @@ def _unfollowed_revisions(workspace: Workspace, release_branches: Sequence[str])
 
 
 def _outdated_branches(workspace: Workspace, release_branches: Sequence[str]) -> Iterator[Diagnostic]:
-    """Warn about each release branch whose own workflows, which GitHub runs for it, do not deploy from it."""
+    """Warn about each release branch whose own workflows, which GitHub runs for it, do not deploy or test it."""
     repository = workspace.repository
+    needs = workspace.config.github.needs
     for name in release_branches:
         tip = repository.resolve(f"refs/remotes/{remote_name(repository)}/{name}")
-        if tip and name not in generation_options(github_files(workspace.tree_at(tip))).release_branches:
-            yield Diagnostic(
-                Code.WORKFLOW_OUTDATED,
-                f"The workflows on the branch {name} do not run for it, so no push deploys its environments.",
-                f"merge these workflows into {name} too",
-                Severity.WARNING,
-            )
+        if not tip:
+            continue
+        files = github_files(workspace.tree_at(tip))
+        fix = f"merge these workflows into {name} too"
+        if name not in generation_options(files).release_branches:
+            message = f"The workflows on the branch {name} do not run for it, so no push deploys its environments."
+            yield Diagnostic(Code.WORKFLOW_OUTDATED, message, fix, Severity.WARNING)
+        elif needs and generated_call(files) is None:
+            message = f"The workflows on the branch {name} deploy it without waiting for {needs}."
+            yield Diagnostic(Code.WORKFLOW_OUTDATED, message, fix, Severity.WARNING)
 
 
 def _runs_unmerged_code(environment: Environment) -> bool:

@@ -20,7 +20,8 @@ from nyl.project.config import ProjectConfig, SecretsProviderKind
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.environments import build_preview
 from nyl.project.resources import Environment, EnvironmentSource
-from nyl.project.scaffold.workflow_check import tool_warnings, workflow_warnings
+from nyl.project.scaffold.needed_workflow import call_errors
+from nyl.project.scaffold.workflow_check import github_files, tool_warnings, workflow_warnings
 from nyl.project.units import RenderedUnit
 from nyl.units.inputs import SourceField
 from nyl.units.source_tree import SourceTree
@@ -59,6 +60,7 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
         *unreadable_warnings(project, root=workspace.root),
         *filter_warnings(workspace, at or workspace.head),
         *workflow_warnings(source),
+        *call_errors(github_files(source), project),
         *tool_warnings(source, rendered, project),
     )
     diagnostics += _missing_unit_warnings(workspace, project, inputs, rendered)

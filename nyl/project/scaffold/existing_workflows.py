@@ -18,13 +18,14 @@ from nyl.core.diagnostics import NylError
 from nyl.project.config import FILE_NAME, load_config
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
-from nyl.project.scaffold.workflow_templates import has_header
+from nyl.project.scaffold.workflow_templates import NEEDED_JOB, RECONCILE_WORKFLOW, NeededWorkflow, has_header
 
 _REFERENCE = re.compile(r"\$\{\{\s*(secrets|vars)\.(\w+)\s*\}\}")
 _READS_SECRET = re.compile(r"\$\{\{(?:'[^']*'|[^'}])*?(?<![\w.-])secrets(?![\w-])", re.IGNORECASE)
 """An expression that uses the `secrets` context in any form, outside its string literals."""
 _WORKFLOW_PATH = re.compile(r"\.github/workflows/[^/]+?\.ya?ml(?=@|$)")
 _RUNS_NYL = re.compile(r"\bnyl (plan|reconcile)\b")
+_EXEMPTION = re.compile(r"\(inputs\.environment \|\| ''\) != '([^']+)'")
 _SETUP = "./.github/actions/nyl-setup"
 
 # What earlier releases generated. Anything else is the user's.
@@ -69,6 +70,21 @@ def generation_options(files: Mapping[str, bytes]) -> GenerationOptions:
                     tuple(str(_at(step, "with", "release-branches") or "").split()),
                 )
     return GenerationOptions()
+
+
+def generated_call(files: Mapping[str, bytes]) -> NeededWorkflow | None:
+    """Return nyl-reconcile's call of the team's workflow, or None if it has none."""
+    job = _at(_load(files.get(RECONCILE_WORKFLOW, b"")), "jobs", NEEDED_JOB)
+    if job is None:
+        return None
+    promoted = _EXEMPTION.findall(str(_at(job, "if")))
+    return NeededWorkflow(Path(str(_at(job, "uses"))).name, _mapping(_at(job, "permissions")), tuple(promoted))
+
+
+def granted_by_approval(files: Mapping[str, bytes]) -> Mapping[str, str] | None:
+    """Return the permissions with which nyl-approve calls nyl-reconcile, or None if it has no such job."""
+    job = _at(_load(files.get(".github/workflows/nyl-approve.yml", b"")), "jobs", "approve")
+    return None if job is None else _mapping(_at(job, "permissions"))
 
 
 def action_commands(files: Mapping[str, bytes]) -> set[str]:
@@ -250,7 +266,8 @@ def _load(content: bytes) -> Any:
 
 
 def _jobs(workflow: Any) -> list[Any]:
-    return list(_mapping(_at(workflow, "jobs")).values())
+    """Omit the call of the team's tests, whose secrets and actions do not reach nyl's jobs."""
+    return [job for name, job in _mapping(_at(workflow, "jobs")).items() if name != NEEDED_JOB]
 
 
 def _steps(job: Any) -> list[Any]:

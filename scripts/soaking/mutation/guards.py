@@ -44,6 +44,8 @@ GUARDS: dict[str, str] = {
     "rules/reverted_lines": "",
     "resolution/source_checks": "_override_warning _next_step",
     "resolution/forks": "",
+    # The team's tests
+    "project/scaffold/needed_workflow": "push_workflows _position _line_of",
     # Stalled transfers
     "git/remote/stalls": "",
     # Rollbacks

@@ -12,6 +12,10 @@ from tests.support.actions.runner import load
 from tests.support.actions.steps import Inputs, StandIn, StepsRun
 
 
+class StartupFailure(Exception):
+    """GitHub rejected the workflow before it started any job."""
+
+
 class JobRunner(Protocol):
     """The simulated runner or the real one."""
 
@@ -52,6 +56,7 @@ class WorkflowRun:
         return self._jobs(file, _typed(declared, form))
 
     def _jobs(self, file: Path, inputs: Mapping[str, Any]) -> Iterator[StepsRun]:
+        _check_calls(file)
         needs: dict[str, Any] = {}
         for name, job in load(file)["jobs"].items():
             values = {**self.contexts, "inputs": inputs, "needs": needs}
@@ -87,8 +92,27 @@ class WorkflowRun:
 
     def _called(self, job: Mapping[str, Any], contexts: Contexts) -> Iterator[StepsRun]:
         file = self.directory / Path(job["uses"]).name
-        given = {name: contexts.fill(value) for name, value in job["with"].items()}
-        return self._jobs(file, _typed(load(file)["on"]["workflow_call"]["inputs"], given))
+        given = {name: contexts.fill(value) for name, value in job.get("with", {}).items()}
+        return self._jobs(file, _typed(_call_inputs(file), given))
+
+
+def _call_inputs(file: Path) -> Mapping[str, Any]:
+    events = load(file)["on"]
+    if "workflow_call" not in events:
+        raise StartupFailure(f"{file.name} is not reusable")
+    return (events["workflow_call"] or {}).get("inputs", {}) if isinstance(events, dict) else {}
+
+
+def _check_calls(file: Path, allowed: Mapping[str, str] | None = None) -> None:
+    """Reject a called job that requests more permissions than its caller has, even if it would be skipped."""
+    workflow = load(file)
+    for name, job in workflow["jobs"].items():
+        requested = job.get("permissions", workflow.get("permissions", allowed))
+        for scope, level in requested.items() if allowed is not None else ():
+            if level != "none" and allowed.get(scope) not in (level, "write"):
+                raise StartupFailure(f"The job {name} of {file.name} requests `{scope}: {level}`")
+        if "uses" in job:
+            _check_calls(file.with_name(Path(job["uses"]).name), requested)
 
 
 def artifact_actions(store: Path) -> dict[str, StandIn]:

@@ -50,6 +50,7 @@ class Pull:
     merged_by: str | None = "octocat"
     reviews: tuple[tuple[str, str], ...] = ()
     """Each review's author and state, oldest first."""
+    labels: tuple[str, ...] = ()
 
 
 @cache
@@ -107,6 +108,7 @@ def pull_body(pull: Pull) -> dict[str, Any]:
     reported["base"]["ref"] = "main"
     reported["head"]["sha"] = pull.head_sha
     reported["head"]["repo"]["full_name"] = pull.head_repository
+    reported["labels"] = [reported["labels"][0] | {"name": name} for name in pull.labels]
     reported["user"] = user_body(pull.author)
     reported["merged_by"] = user_body(pull.merged_by) if pull.merged_by else None
     return reported
