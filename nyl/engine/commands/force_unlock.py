@@ -70,9 +70,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
         raise NylError(
             Code.RUN_CANCELLED if outcome.cancelled else Code.EXEC_FAILED,
             f"Lock {lock_id} of unit {name} was not removed: {outcome.problem}.",
-            Sentence(
-                "check the output above; if the lock is gone or has another ID, run ", command("reconcile", environment)
-            ),
+            "check the output above; if the lock is gone or has another ID, repeat the run that reported it",
             environment=environment,
             unit=name,
         )

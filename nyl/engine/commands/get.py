@@ -26,6 +26,7 @@ from nyl.engine.promotion.states import SettledStates
 from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.rules.attestations import attestations_data, unit_attestation_reports
 from nyl.engine.rules.drift import health_of
+from nyl.engine.rules.pauses import AFTER_PAUSE
 from nyl.engine.run.survey import survey_environment
 from nyl.project.resources import PREVIEW_REFS, Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit, UnitAddress
@@ -441,13 +442,14 @@ def _value(
     if isinstance(production, ProducerReceipt):
         return production.value(reference)
     stale = _last_production(unit, observed, read) if allow_stale else None
+    update = AFTER_PAUSE if snapshot.pause else Sentence("run ", command("reconcile", environment))
     if stale is None:
-        raise _unresolved(environment, reference, production)
+        raise _unresolved(environment, reference, production, update)
     workspace.listener(
         Diagnostic(
             Code.VALUE_UNRESOLVED,
             f"Using the last recorded value of {reference}: {production.reason}.",
-            Sentence("run ", command("reconcile", environment), " to bring it up to date"),
+            update,
             Severity.WARNING,
             environment,
             unit,
@@ -485,11 +487,11 @@ def _last_production(unit: str, observed: ObservedUnit | None, read: ArtifactRea
     return ProducerReceipt(observed.receipt, provenance, read)
 
 
-def _unresolved(environment: str, reference: Reference, production: Unavailable) -> NylError:
+def _unresolved(environment: str, reference: Reference, production: Unavailable, update: str) -> NylError:
     return NylError(
         Code.VALUE_UNRESOLVED,
         f"Cannot resolve {reference}: {production.reason}.",
-        Sentence("run ", command("reconcile", environment), "; --allow-stale prints the last recorded value"),
+        Sentence(update, "; --allow-stale prints the last recorded value"),
         environment=environment,
         unit=reference.producer.unit,
     )

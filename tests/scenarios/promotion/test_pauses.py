@@ -30,6 +30,7 @@ def test_a_job_stops_but_a_plain_reconcile_warns_and_continues(paused: World) ->
     paused.nyl("status", f"--report=html:{page}", exits=2)
     assert "dev was rolled back from" in page.read_text()
     assert "--source" in paused.nyl("verify", "-e", "dev").stderr
+    assert "was rolled back" in paused.nyl("get", "output", "-e", "dev", "app/url", exits=None).stderr
     assert "NYL-ENVIRONMENT-PAUSED" in paused.reconcile("--obey-pause", exits=2).stdout
     assert paused.ran() == []
 
