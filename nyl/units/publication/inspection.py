@@ -38,6 +38,7 @@ class PodInspector:
         self._objects: dict[Resource, Mapping[str, Any]] = {}
         self._listed: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
         self._denied: set[tuple[str, str]] = set()
+        self._workloads: set[Resource] = set()
         self._earlier_attempts: dict[Resource, PodProblem] = {}
         self._failure: QueryFailed | None = None
         """The latest explanation's failed query. The rest are skipped, because each can take minutes."""
@@ -57,8 +58,10 @@ class PodInspector:
         return self.explain(Rollout(tuple(filter(self._may_list_pods, rollout.findings))))
 
     def missing_access(self) -> Obstacle | None:
-        """Return why a crash loop may have gone unnoticed, if the role could not list Pods or their owners."""
-        namespaces = sorted(namespace for namespace, resource in self._denied if resource != _EVENTS)
+        """Return why a crash loop may have gone unnoticed, if the role could not read Pods or their owners."""
+        denied = {namespace for namespace, resource in self._denied if resource != _EVENTS}
+        unread = {each.namespace for each in self._workloads - self._objects.keys()}
+        namespaces = sorted(denied | unread)
         if not namespaces:
             return None
         return Obstacle(_UNCHECKED, _grant(namespaces[0]))
@@ -104,6 +107,7 @@ class PodInspector:
         if not self._failure:
             self._objects |= self._destination.read_resources(wanted)
         workloads = list(filter(runs_pods, wanted))
+        self._workloads.update(workloads)
         namespaces = sorted({each.namespace for each in workloads})
         listings = {namespace: self._read(namespace) for namespace in namespaces}
         problems = {each: found for each in workloads if (found := self._problem(each, listings[each.namespace]))}

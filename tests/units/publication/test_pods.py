@@ -337,6 +337,17 @@ def test_a_failed_query_for_pods_is_a_warning_with_kubectls_error(watch, monkeyp
     assert warnings == ["Argo CD reports it as healthy, but nyl cannot check for a crash loop: i/o timeout"] * count
 
 
+def test_a_crashing_pod_whose_workload_cannot_be_read_is_missing_access(watch, monkeypatch):
+    cluster = Cluster("crash-loop-stopped")
+    cluster.read_resources = lambda _: {}
+    fixes = []
+    monkeypatch.setattr(rollout, "_watch", lambda *_: nullcontext(watch(cluster, HEALTHY)))
+    monkeypatch.setattr(rollout, "_warn", lambda _unit, _context, obstacle: fixes.append(obstacle.fix))
+    context = SimpleNamespace(deadline=None, cancellation=SimpleNamespace(cancelled=False))
+    rollout.verify_rollout(None, context, None, None)
+    assert "`get` workloads" in fixes[0]
+
+
 def test_an_unreachable_destination_delays_a_wait_only_once():
     cluster = Cluster("crash")
     cluster.errors["pods"] = QueryFailed("i/o timeout")
