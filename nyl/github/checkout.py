@@ -11,7 +11,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
-from nyl.git.history import CommitFacts, is_ancestor, merge_commits, search_history
+from nyl.git.history import CommitFacts, fetch_merge_base, is_ancestor, merge_commits, search_history
 from nyl.github.context import MERGE_GROUP, PULL_REQUEST_TARGET, PUSH, ActionsContext, PullRequest
 from nyl.state.model.commit_message import parse_transition
 
@@ -67,7 +67,7 @@ def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, ma
         raise _base_deleted(request)
     if _is_up_to_date(workspace, remote, request, head, tip):
         return tip
-    base = _merged_base(request, head)
+    base = _merged_base(remote, request, head, tip)
     merge = merge_commits(workspace.repository, base, tip, head.commit) if base and may_merge else None
     if merge is None:
         raise _behind(request, head, tip)
@@ -120,7 +120,7 @@ def _is_up_to_date(
         return True
     remote.watch([f"refs/heads/{request.base_ref}"])
     remote.has_commit(tip)
-    if base := _merged_base(request, head):
+    if base := _merged_base(remote, request, head, tip):
         remote.has_commit(base)
         return _project_tree(workspace, base) == _project_tree(workspace, tip)
     # The result is final for a full clone. A shallow clone may need more history.
@@ -128,10 +128,13 @@ def _is_up_to_date(
     return repository.is_shallow and bool(search_history(remote.refs, tip, [head.commit], [pull]))
 
 
-def _merged_base(request: PullRequest, head: CommitFacts) -> str | None:
+def _merged_base(remote: SourceRemote, request: PullRequest, head: CommitFacts, tip: str) -> str | None:
     """Return the base commit of a test merge, or None if HEAD is the pull request's head."""
     if head.commit == request.head_sha:
         return None
+    if request.is_stacked:
+        # The first parent contains the lower pull requests, which the plan must keep.
+        return fetch_merge_base(remote.refs, head.commit, tip)
     return next((parent for parent in head.parents if parent != request.head_sha), None)
 
 

@@ -47,6 +47,8 @@ class PullRequest(Struct, frozen=True):
     """The merge commit, or GitHub's test merge while the pull request is open."""
     is_opened_by_bot: bool = False
     """Known only for a pull request that was read from the API."""
+    is_stacked: bool = False
+    """Whether its merge also lands other pull requests. The base is then the branch that the stack targets."""
 
     @property
     def is_fork(self) -> bool:
@@ -235,15 +237,18 @@ def pull_request_of(payload: Mapping[str, Any], repository: str) -> PullRequest 
     number = _number(payload)
     if number is None:
         return None
+    is_stacked = _text(payload, "stack", "base", "ref") not in (None, _text(payload, "base", "ref"))
+    base = ("stack", "base") if is_stacked else ("base",)
     return PullRequest(
         repository=_text(payload, "base", "repo", "full_name") or repository,
         number=number,
         head_sha=_text(payload, "head", "sha"),
         head_repository=_text(payload, "head", "repo", "full_name"),
-        base_ref=_text(payload, "base", "ref"),
-        base_sha=_text(payload, "base", "sha"),
+        base_ref=_text(payload, *base, "ref"),
+        base_sha=_text(payload, *base, "sha"),
         is_open=payload.get("state", "open") == "open",
         merge_sha=_text(payload, "merge_commit_sha"),
+        is_stacked=is_stacked,
     )
 
 
