@@ -311,6 +311,13 @@ class Rechecks(Driver, Protocol):
         """Report the attestations as an execution would, waiting for them if necessary. Must not have side effects."""
 
 
+class ValidatesSource(Driver, Protocol):
+    """A built-in driver that can find errors in a unit's files without a plan."""
+
+    def find_source_error(self, unit: ResolvedUnit, context: ExecutionContext) -> Failed | None:
+        """Return an error that no producer could fix. The spec's fields that have references are empty."""
+
+
 class Inspects(Driver, Protocol):
     """A driver with the capability `inspect`, for units whose recovery policy is `inspect`."""
 

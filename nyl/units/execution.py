@@ -22,6 +22,7 @@ from nyl.units.driver import (
     RunsNatively,
     TeardownOrder,
     TearsDown,
+    ValidatesSource,
     Verifies,
 )
 from nyl.units.outcomes import (
@@ -50,7 +51,9 @@ from nyl.units.validation import (
     writable,
 )
 
-_Outcome = TypeVar("_Outcome", Outcome, TeardownOutcome, VerifyOutcome, InspectOutcome, PlanOutcome, NativeOutcome)
+_Outcome = TypeVar(
+    "_Outcome", Outcome, TeardownOutcome, VerifyOutcome, InspectOutcome, PlanOutcome, NativeOutcome, Failed | None
+)
 
 _CANCELLED = "the run was cancelled before the unit started"
 
@@ -93,6 +96,17 @@ def tear_down(
 def plan(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: ReceiptFacts) -> PlanOutcome:
     """Plan an execution. An exception or invalid outcome is a `driver-error` failure."""
     return _plan(driver, unit, context, "plan", lambda capable: capable.plan(unit, context, receipt))
+
+
+def validates_source(driver: Driver) -> bool:
+    """Return whether a driver supports `find_source_error`."""
+    return _has_method(driver, "find_source_error")
+
+
+def find_source_error(driver: Driver, unit: ResolvedUnit, context: UnitContext) -> Failed | None:
+    """Validate a unit's files without a plan. An exception is a `driver-error` failure."""
+    capable = cast(ValidatesSource, driver)
+    return _call_driver(unit, context, lambda: capable.find_source_error(unit, context), _driver_error)
 
 
 def plan_teardown(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: ReceiptFacts) -> PlanOutcome:

@@ -16,6 +16,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.commands.affected_units import changes_setup
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import States
@@ -69,7 +70,11 @@ def explain_missing_states(workspace: Workspace, report: Report, base: str) -> R
     if has_no_state and only_plans:
         report = replace(report, environments=tuple(map(_without_state_warning, report.environments)))
         report = replace(report, is_plan_only=True, introduces_plans=not existing or "plan" in added_commands)
-        return report if report.introduces_plans else _compared_with_base(report, existing)
+        if report.introduces_plans:
+            return report
+        if changes_setup(workspace, base):
+            report = replace(report, environments=tuple(map(_with_own_plans, report.environments)))
+        return _compared_with_base(report, existing)
     if has_no_state and (not existing or "reconcile" in added_commands):
         return _with_warnings(report, partial(_first_deployment_warning, workspace, report))
     report = _compared_with_base(report, existing)
@@ -111,6 +116,18 @@ def _compared_with_base(report: Report, existing: Collection[str]) -> Report:
         is_untouched = section.environment in existing and all(unit.on_base for unit in section.units)
         sections.append(replace(section, same_as_base=section.is_new and is_untouched))
     return replace(report, environments=tuple(sections))
+
+
+def _with_own_plans(section: EnvironmentReport) -> EnvironmentReport:
+    """Attribute every plan to the pull request, because a login, variable or tool version can change any of them."""
+    units = []
+    for unit in section.units:
+        was_planned = unit.changes is not None or unit.plan_error is not None
+        if was_planned and (unit.on_base or unit.pending):
+            # The base branch may have the same deletions, so the comment must not approve them.
+            unit = replace(unit, on_base=False, pending=None, is_uncompared=True)
+        units.append(unit)
+    return replace(section, units=tuple(units))
 
 
 def _without_state_warning(section: EnvironmentReport) -> EnvironmentReport:

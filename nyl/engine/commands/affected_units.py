@@ -30,10 +30,7 @@ _Producers = Mapping[UnitAddress, Set[UnitAddress]]
 
 def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress]:
     """Return the units that a pull request onto commit `base` need not plan. In case of doubt, a unit is planned."""
-    try:
-        if _changes_setup(invocation.workspace, base):
-            return frozenset()
-    except NylError:
+    if changes_setup(invocation.workspace, base):
         return frozenset()
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
     changed = set[UnitAddress]()
@@ -49,6 +46,24 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
         if not _is_uninitialized(invocation, prepared):
             with_state.update(required)
     return frozenset(producers.keys() - units_to_plan(producers, changed, always=with_state))
+
+
+def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection[str]:
+    """Return the units whose own spec or files a pull request changes, or all if they cannot be compared.
+
+    The result is empty outside a pull request, and for an environment that is planned at another commit.
+    """
+    if invocation.base_branch is None or not new.source.is_proposal:
+        return ()
+    workspace = invocation.workspace
+    remote = SourceRemote(workspace)
+    ref = f"refs/heads/{invocation.base_branch}"
+    with suppress(NylError):
+        base = remote.tips(ref).get(ref)
+        if base and remote.has_commit(base) and new.name in workspace.project_at(base).environments:
+            old = prepare_proposal(workspace, invocation.sources, new.name, base)
+            return _changed_declarations(old, new)
+    return new.order
 
 
 def units_to_plan(producers: _Producers, changed: Set[UnitAddress], always: Set[UnitAddress]) -> set[UnitAddress]:
@@ -97,8 +112,15 @@ def _is_uninitialized(invocation: Invocation, prepared: PreparedEnvironment) -> 
     return False
 
 
-def _changes_setup(workspace: Workspace, base: str) -> bool:
-    """Return whether the pull request changes nyl.toml, or the workflows and actions that run nyl. Raises NylError."""
+def changes_setup(workspace: Workspace, base: str) -> bool:
+    """Return whether the pull request may change nyl.toml, or the workflows and actions that run nyl."""
+    try:
+        return _setup_differs(workspace, base)
+    except NylError:
+        return True
+
+
+def _setup_differs(workspace: Workspace, base: str) -> bool:
     proposal = workspace.updated_merge or workspace.head
     if proposal is None or not SourceRemote(workspace).has_commit(base):
         return True
@@ -114,7 +136,7 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
     """Return the units whose plan or policy results may differ from those at `base`."""
     with suppress(NylError):
         if old := _base_version(invocation, new, base):
-            changed = {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
+            changed = _changed_declarations(old, new)
             changed |= units_with_changed_secrets(invocation.workspace, new, base)
             changed |= _units_with_changed_policies(invocation, new)
             others = [name for name in new.order if name not in changed]
@@ -135,6 +157,10 @@ def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -
     if not new.source.is_proposal:
         return new  # the environment does not follow the base branch, so both deploy this commit
     return prepare_proposal(workspace, invocation.sources, new.name, base)
+
+
+def _changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
+    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
 
 
 def _declaration(prepared: PreparedEnvironment, name: str) -> object:

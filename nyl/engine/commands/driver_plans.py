@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
+from nyl.core import pointers
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.process.cancellation import Job
@@ -16,6 +17,7 @@ from nyl.engine.execution.records import RunFacts, desired_document
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.prepare.checkouts import UnitCheckouts, plan_checkouts
+from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
@@ -30,6 +32,7 @@ from nyl.engine.rules.teardown import TeardownStatus
 from nyl.engine.run.survey import Survey
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import Enforcement
+from nyl.project.units import COMMON_REFERENCE_FIELDS
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
@@ -275,6 +278,28 @@ def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | Spoo
     return outcome
 
 
+def source_error(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str) -> Failed | None:
+    """Validate a unit's files in a slot, without its producers' results. Returns None if that finds no error."""
+    from nyl.units.execution import find_source_error, validates_source
+
+    unit = prepared.units[name]
+    workspace = executor.invocation.workspace
+    if workspace.cancelled() or not validates_source(unit.driver):
+        return None
+    workspace.progress(executor.environment, f"validating {name}")
+    spec = _without_references(unit)
+    error: Failed | None = None
+
+    def validate(context: "UnitContext") -> None:
+        nonlocal error
+        error = find_source_error(unit.driver, unit.resolved(prepared.name, spec), context)
+
+    # A failure to start, such as a missing secret, is not an error in the files. The warnings would repeat the plan's.
+    quiet = replace(executor, warnings=[])
+    quiet.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), validate, spec=spec)
+    return error
+
+
 def check_plan_cancelled(workspace: Workspace, environment: str) -> None:
     """Raise NYL-RUN-CANCELLED if the invocation was cancelled."""
     if workspace.cancelled():
@@ -302,6 +327,15 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
     return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project, last=receipt)
+
+
+def _without_references(unit: CheckedUnit) -> Mapping[str, Any]:
+    spec = unit.rendered.spec
+    unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
+    for field in (*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields):
+        if any(pointers.lies_in(pointer, field) for pointer in unresolved):
+            spec = pointers.replace(spec, field, {})
+    return spec
 
 
 def _stopped(unit: UnitReport, stop: Stop) -> UnitReport:

@@ -23,6 +23,7 @@ from nyl.engine.commands.driver_plans import (
     load_plan,
     plan_unit,
     plannable_execution,
+    source_error,
 )
 from nyl.engine.model.references import Reference
 from nyl.engine.model.results import Action, Explanation, Preview, UnitReport
@@ -78,6 +79,8 @@ class Forecast(Struct, frozen=True):
     replaces: bool = False
     """Whether its plan, or that of a state that it reads, deletes or replaces a resource."""
     removes_output: bool = False
+    is_idle: bool = False
+    """Whether it will not run or has an empty Terraform plan, and the same is true of its producers."""
 
     def value(self, reference: Reference) -> tuple[Any, bool] | None:
         """Return a reference's value and whether it is assumed, or None if it is unknown."""
@@ -112,6 +115,8 @@ class Previews(Struct):
     """The units that may run. All environments of the plan share this mapping."""
     rows: dict[str, UnitReport]
     warnings: list[Diagnostic] = []
+    """Also has the errors of the previews that fail a pull request."""
+    failures: dict[str, Failed] = {}
 
     def mark(self, plans: DriverPlans) -> None:
         """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
@@ -160,8 +165,9 @@ class Previews(Struct):
             yield from executor.in_parallel(
                 lambda name, planner: partial(self._preview, planner, self._resolve(units[name], own)), needs, needs
             )
+            errors = yield from self._own_errors(executor)
         check_plan_cancelled(self.invocation.workspace, recorded.environment)
-        self.warnings.sort(key=lambda warning: warning.unit or "")
+        self._report_failures(errors)
         self.warnings += executor.warnings
         self.warnings += checked_plan_diagnostics(recorded.environment, executor.policy_results, is_provisional=True)
 
@@ -174,6 +180,36 @@ class Previews(Struct):
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
             self.warnings.append(replace(error.diagnostic, severity=Severity.WARNING))
+
+    def _own_errors(self, executor: "UnitExecutor") -> Job[dict[str, Failed]]:
+        """Return the errors that no producer could fix, for the units without a preview that a pull request edits."""
+        unplanned = [name for name, row in self.rows.items() if row.may_run and row.plan_error is not None]
+        if not unplanned:
+            return {}
+        from nyl.engine.commands.affected_units import edited_units
+
+        prepared = self.survey.prepared
+        edited = edited_units(self.invocation, prepared)
+        errors = dict[str, Failed]()
+        undecided = list[str]()
+        for name in unplanned:
+            failed = self.failures.get(name)
+            lacks_credentials = failed is not None and failed.category is FailureCategory.CREDENTIALS
+            if name not in edited or lacks_credentials:
+                continue
+            awaits_promotion = bool(self.survey.promotions.missing(prepared.units[name]))
+            if failed is not None and self._has_idle_producers(name) and not awaits_promotion:
+                errors[name] = failed  # The deployment would run the same plan.
+            else:
+                undecided.append(name)
+        found = yield from executor.in_parallel(
+            lambda name, each: partial(source_error, each, prepared, name), undecided
+        )
+        return errors | {name: error for name, error in found.items() if error is not None}
+
+    def _has_idle_producers(self, name: str) -> bool:
+        forecasts = map(self._expected, self.survey.resolutions[name].producers)
+        return all(each is None or each.is_idle for each in forecasts)
 
     def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Call `_prepare` and report its error. Runs on the job's thread, as `complete` need not be thread-safe."""
@@ -212,9 +248,12 @@ class Previews(Struct):
         self, name: str, forecast: Forecast, outcome: PlanOutcome | SpooledPlan | None, decision: Decision
     ) -> None:
         """Store a unit's forecast, with its plan's effect on its consumers."""
+        is_empty = False
         if isinstance(outcome, Planned | SpooledPlan):
             planned = load_plan(outcome)
             unit = self.survey.prepared.units[name]
+            # A script may have effects that its plan does not show.
+            is_empty = is_terraform(unit.rendered) and not (planned.text or planned.assumed)
             destroys = any(change.is_destructive for change in planned.resources or ())
             forecast = replace(
                 forecast,
@@ -223,11 +262,12 @@ class Previews(Struct):
                 replaces=destroys or self._reads_replacement(unit),
                 removes_output=planned.removes_output,
             )
-        self._store(name, forecast)
+        self._store(name, forecast, has_empty_plan=is_empty)
 
-    def _store(self, name: str, forecast: Forecast) -> None:
+    def _store(self, name: str, forecast: Forecast, *, has_empty_plan: bool = False) -> None:
         has_state = is_terraform(self.survey.prepared.units[name].rendered)
-        self.forecasts[self._address(name)] = replace(forecast, has_state=has_state)
+        is_idle = (has_empty_plan or not forecast.runs) and self._has_idle_producers(name)
+        self.forecasts[self._address(name)] = replace(forecast, has_state=has_state, is_idle=is_idle)
 
     def _keeps_outputs(self, unit: CheckedUnit, planned: Planned, decision: Decision) -> bool:
         ledger = self.survey.ledger
@@ -448,15 +488,28 @@ class Previews(Struct):
         self.rows[name] = replace(self.rows[name], **fields)
 
     def _fail(self, name: str, failed: Failed) -> None:
-        """Report a failed preview as a warning, because the unit may need resources that its producers will create."""
-        from nyl.units.remedies import plan_remedy
-
+        self.failures[name] = failed
         self._update(name, plan_error=failed.full_message)
-        message = Sentence(f"unit {name} could not be previewed: ", failed.message)
-        fix = Sentence(plan_remedy(failed), ", or reconcile the unit's producers and plan again")
-        self.warnings.append(
-            Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, self.survey.prepared.name, name)
-        )
+
+    def _report_failures(self, errors: Mapping[str, Failed]) -> None:
+        """Report `errors` as failed plans. Other failures are warnings, because a producer may still fix them."""
+        environment = self.survey.prepared.name
+        for name, error in errors.items():
+            self._fail(name, error)
+            if preview := self.rows[name].preview:
+                # Reports would show the unknown inputs instead of the error.
+                self._update(name, preview=replace(preview, unknown=()))
+        self.warnings += DriverPlans(environment, errors).diagnostics
+        for name in sorted(self.failures.keys() - errors.keys()):
+            self.warnings.append(_preview_warning(environment, name, self.failures[name]))
+
+
+def _preview_warning(environment: str, unit: str, failed: Failed) -> Diagnostic:
+    from nyl.units.remedies import plan_remedy
+
+    message = Sentence(f"unit {unit} could not be previewed: ", failed.message)
+    fix = Sentence(plan_remedy(failed), ", or reconcile the unit's producers and plan again")
+    return Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, environment, unit)
 
 
 def _has_plans(unit: CheckedUnit) -> bool:

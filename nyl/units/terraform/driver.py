@@ -141,6 +141,16 @@ class TerraformDriver:
         """Create a plan without locking the state."""
         return self._plan(unit, context, destroy=False)
 
+    def find_source_error(self, unit: ResolvedUnit, context: ExecutionContext) -> Failed | None:
+        """Validate the module without its backend. A missing file is not an error, because a producer may build it."""
+        from nyl.units.terraform.validation import module_error
+
+        try:
+            build(self.program, unit, context)
+        except TerraformError:
+            return None  # `prepare` may need a producer too
+        return module_error(self.program, unit, context, may_lack_files=True)
+
     def plan_teardown(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Create a destroy plan without locking the state."""
         return self._plan(unit, context, destroy=True)
@@ -171,6 +181,7 @@ class TerraformDriver:
         how = Preparation(Purpose.DESTROY, mask_variables)
         make = partial(make_plan, destroy=True, state=StateUse.CLAIM)
         try:
+            build(self.program, unit, context)
             with self._plan_allowing_mocks(unit, context, how, make) as plan:
                 workdir = plan.workdir
                 version = plan.shown.module.version
@@ -229,7 +240,10 @@ class TerraformDriver:
             uninitialized.append(workdir)
 
         make = partial(make_plan, destroy=destroy, lock=False, state=StateUse.CLAIM)
+        is_built = False
         try:
+            build(self.program, unit, context)
+            is_built = True
             with self._plan_allowing_mocks(unit, context, Preparation(before_init=before_init), make) as plan:
                 planned = replace(plan.without_text(), removes_output=plan.shown.change.removes_output)
                 if plan.partial:
@@ -245,10 +259,12 @@ class TerraformDriver:
                     planned = replace(planned, same_outputs_as=plan.claimed_state)
                 return replace(planned, text=plan.text(), warnings=plan.saved.warnings)
         except TerraformError as error:
-            if uninitialized and WITHHELD_VARIABLES in context.withheld:
+            if is_built and WITHHELD_VARIABLES in context.withheld:
                 from nyl.units.terraform.validation import diagnose_failure
 
-                return diagnose_failure(uninitialized[-1], error.without_effect)
+                return diagnose_failure(
+                    self.program, unit, context, error.without_effect, has_module=bool(uninitialized)
+                )
             return error.without_effect
 
     @contextmanager
@@ -256,7 +272,6 @@ class TerraformDriver:
         self, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, make: Callable[[Workdir], SavedPlan]
     ) -> Iterator["_Plan"]:
         """Create a plan without Terragrunt's mocks, or with them if that fails. Raises TerraformError."""
-        build(self.program, unit, context)
         with ExitStack() as stack:
             try:
                 workdir = stack.enter_context(open_workdir(self.program, unit, context, how))

@@ -1,14 +1,16 @@
-"""Tell a module's own errors from those of missing credentials, for plans in CI jobs that do not receive them."""
+"""Find a module's own errors, which neither credentials nor another unit's results would fix."""
 
 import json
 from contextlib import suppress
 from typing import Any
 
 from nyl.core.structs import replace
+from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.terraform.backend import plugin_cache_for_init
 from nyl.units.terraform.binary import TerraformError
-from nyl.units.terraform.workdir import Workdir
+from nyl.units.terraform.sensitive import mask_variables
+from nyl.units.terraform.workdir import Preparation, Purpose, Workdir, open_workdir
 
 _NEEDS_ACCESS = (
     "Module not installed",
@@ -17,43 +19,87 @@ _NEEDS_ACCESS = (
     "Unable to compute static value",
 )
 """Errors that a private module or a withheld `TF_VAR_` variable causes."""
-_MISSING_LOCAL_MODULE = "Unreadable module directory"
-"""An error of `init`. `validate` reports this module like a private one."""
+_NEEDS_FILE = ("Invalid function argument", "Error in function call", "Invalid attribute in provider configuration")
+"""Errors that a missing file causes, such as an archive or a kubeconfig."""
+_INIT_ERRORS = (
+    "Unreadable module directory",
+    "does not match configured version constraint",
+    "no available releases match",
+)
+"""A missing local module and conflicting provider versions. `validate` reports them like private ones."""
+_TEST_FILES = (".tftest.hcl", ".tftest.json", ".tofutest.hcl", ".tofutest.json")
+"""`validate` reads these, but a plan does not."""
 
 
-def diagnose_failure(workdir: Workdir, failed: Failed) -> Failed:
+def diagnose_failure(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, failed: Failed, *, has_module: bool
+) -> Failed:
     """Return a `start` failure if the plan would also fail with credentials, and otherwise `failed`.
 
-    The backend usually fails first and hides all other errors, so this validates the module without it.
+    The backend usually fails first and hides all other errors, so this validates the module without it. `has_module` is
+    false if the plan failed before the module's directory was ready.
     """
     if failed.category is not FailureCategory.EXECUTION:
         return failed
-    is_own_check = " exited with code " not in failed.message
-    if is_own_check or _MISSING_LOCAL_MODULE in failed.message:
+    is_own_check = has_module and " exited with code " not in failed.message
+    if is_own_check:
         return replace(failed, category=FailureCategory.START)
-    with suppress(TerraformError, OSError, ValueError, KeyError):
-        if errors := [_describe(each) for each in _diagnostics(workdir) if _is_module_error(each)]:
-            detail = workdir.context.readable("\n\n".join(errors).encode())
-            first = detail.partition("\n")[0].removeprefix("Error: ")
-            return Failed(FailureCategory.START, True, f"the module is invalid: {first}", detail)
-    return failed
+    # Terragrunt's hooks may build files before `plan`.
+    return module_error(program, unit, context, may_lack_files=bool(unit.spec.get("terragrunt"))) or failed
 
 
-def _diagnostics(workdir: Workdir) -> list[Any]:
-    # If `init` fails, `validate` still reports the errors that it finds while it loads the module.
-    with suppress(TerraformError), plugin_cache_for_init(workdir.context, workdir.folder, exclusive=False) as cache:
-        result = workdir.with_variables(**cache).read("init", "-backend=false", "-input=false")
-        if result.exit_code != 0:
-            raise workdir.failed("init", result)  # discards incomplete downloads
-    return list(json.loads(workdir.read("validate", "-json").stdout)["diagnostics"])
+def module_error(program: str, unit: ResolvedUnit, context: ExecutionContext, *, may_lack_files: bool) -> Failed | None:
+    """Validate a module without its backend. Returns None if it is valid or cannot be validated here."""
+    how = Preparation(Purpose.VALIDATE, mask_variables)
+    with suppress(TerraformError, OSError, ValueError, KeyError), open_workdir(program, unit, context, how) as workdir:
+        return _init_error(workdir) or _validation_error(workdir, may_lack_files=may_lack_files)
+    return None
 
 
-def _is_module_error(diagnostic: Any) -> bool:
+def is_module_error(diagnostic: Any, *, may_lack_files: bool) -> bool:
+    """Return whether a diagnostic of `validate -json` would also fail the deployment."""
     if diagnostic["severity"] != "error" or "range" not in diagnostic:
+        return False
+    if diagnostic["range"]["filename"].endswith(_TEST_FILES):
+        return False
+    summary = diagnostic["summary"]
+    if may_lack_files and summary in _NEEDS_FILE:
         return False
     # Providers take required arguments from environment variables.
     in_provider = (diagnostic.get("snippet", {}).get("context") or "").startswith("provider ")
-    return not diagnostic["summary"].startswith(_NEEDS_ACCESS + (("Missing required argument",) if in_provider else ()))
+    if in_provider and summary == "Missing required argument":
+        return False
+    return not summary.startswith(_NEEDS_ACCESS)
+
+
+def _init_error(workdir: Workdir) -> Failed | None:
+    try:
+        with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=False) as cache:
+            result = workdir.with_variables(**cache).run("init", "-backend=false", "-input=false", "-no-color")
+            if result.exit_code != 0:
+                raise workdir.failed("init", result)  # discards incomplete downloads
+    except TerraformError as error:
+        failed = error.without_effect
+        unwrapped = " ".join(failed.detail.split())
+        if any(text in unwrapped for text in _INIT_ERRORS):
+            return replace(failed, category=FailureCategory.START)
+    return None
+
+
+def _validation_error(workdir: Workdir, *, may_lack_files: bool) -> Failed | None:
+    if session := workdir.terragrunt:
+        if not session.variables:
+            return None  # Terragrunt failed before it ran the tool, so the module lacks its generated files.
+        workdir = replace(workdir, folder=session.folder)
+        mask_variables(workdir)
+    # If `init` failed, `validate` still reports the errors that it finds while it loads the module.
+    diagnostics = json.loads(workdir.read("validate", "-json").stdout)["diagnostics"]
+    errors = [_describe(each) for each in diagnostics if is_module_error(each, may_lack_files=may_lack_files)]
+    if not errors:
+        return None
+    detail = workdir.context.readable("\n\n".join(errors).encode())
+    first = detail.partition("\n")[0].removeprefix("Error: ")
+    return Failed(FailureCategory.START, True, f"the module is invalid: {first}", detail)
 
 
 def _describe(diagnostic: Any) -> str:

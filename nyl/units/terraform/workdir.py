@@ -76,6 +76,8 @@ _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", 
 class Purpose(Enum):
     """The operation for which a module is initialized. Terragrunt's `exclude` can forbid the last two."""
 
+    VALIDATE = "validate"
+    """The caller runs `init`, without the backend."""
     INSPECT = "inspect"
     APPLY = "apply"
     DESTROY = "destroy"
@@ -372,6 +374,8 @@ def _prepare(
         write_backend_block(directory / _BACKEND_FILE, unit.spec["backendType"])
     if how.before_init is not None:
         how.before_init(workdir)
+    if how.purpose is Purpose.VALIDATE:
+        return workdir
     locked = locked_providers(directory)
     # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
@@ -386,6 +390,8 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     from nyl.units.terraform.terragrunt.session import TerragruntSession
 
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
+    if how.purpose is Purpose.VALIDATE:
+        return replace(workdir, terragrunt=session)
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)

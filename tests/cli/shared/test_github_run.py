@@ -94,6 +94,22 @@ def test_a_plan_merges_the_current_base(project: World) -> None:
     assert (project.git("rev-parse", "HEAD"), project.git("status", "--porcelain")) == (merge, "")
 
 
+@pytest.mark.parametrize("is_on_test_merge", [True, False])
+def test_a_stacked_pull_request_is_planned_on_the_branch_of_its_stack(project, is_on_test_merge):
+    start = project.git("rev-parse", "HEAD")
+    earlier = project.unit("earlier").commit()
+    project.unit("later").commit()
+    project.git("switch", "-q", "-c", "lower", start)
+    project.unit("queue").commit(branch="lower")
+    if is_on_test_merge:
+        project.git("merge", "-q", "--no-edit", earlier)
+    head, merge = trial_merge(project.unit("worker"))
+    request = pull_request(head={"sha": head, "repo": {"full_name": "acme/shop"}}, stack={"base": {"ref": "main"}})
+    request["base"]["ref"] = "lower"
+    planned = run_of(project, "pull_request", {"pull_request": request}, GITHUB_SHA=merge).plan()
+    assert {"earlier", "later", "queue", "worker"} <= planned.verdicts().keys()
+
+
 def with_workflows(world: World) -> World:
     for path, content in render_workflows(GitHubSettings(), Usage(stages=2), action="acme/nyl@v1").items():
         world.write(path, content)
@@ -269,6 +285,14 @@ def test_plans_without_deployments_show_only_changed_units_and_nonempty_plans(tm
         "## Plan of `dev`: 1 to execute, 1 to run later; already pending on `main`: 1 to execute\n"
     )
     assert "4 units, 1 of them unchanged. Skipped 1 unit that this pull request does not change." in comment
+
+
+def test_a_changed_setup_shows_the_plans_as_its_own_without_deployments(tmp_path):
+    world = World(tmp_path).environment().write(*PLANS).unit("script").unit("app", plan=["echo", "1 to change"])
+    world.commit()
+    opened(world, *trial_merge(world.write(PLANS[0], PLANS[1] + "\nenv: {REPLICAS: 1}")))
+    assert comment_of(world, "dev", exits=0).startswith("## Plan of `dev`: 1 to execute\n")
+    assert written_report(world.plan("--preview", "-e", "dev").json).has_news
 
 
 def test_the_merge_queue_plans_only_the_affected_units_without_a_state(tmp_path):

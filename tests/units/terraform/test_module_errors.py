@@ -1,0 +1,80 @@
+"""The errors that fail a pull request although its unit waits for a producer or lacks a secret."""
+
+from pathlib import Path
+
+import pytest
+
+from nyl.units.terraform.validation import is_module_error
+from tests.support import tools
+from tests.support.worlds.declarations import from_unit, resource
+from tests.support.worlds.world import World
+
+MISSING_FILE = 'output "hash" { value = filesha256("built.zip") }\n'
+TYPO = 'output "tag" { value = var.tga }\n'
+
+
+@pytest.mark.parametrize(
+    ("summary", "file", "block", "may_lack_files", "expected"),
+    [
+        ("Reference to undeclared input variable", "main.tf", "locals", True, True),
+        ("Reference to undeclared input variable", "tests/a.tftest.hcl", "run", True, False),
+        ("Error in function call", "main.tf", "locals", True, False),
+        ("Error in function call", "main.tf", "locals", False, True),
+        ("Missing required argument", "main.tf", 'provider "vault"', True, False),
+        ("Missing required argument", "main.tf", 'module "db"', True, True),
+        ("Module not installed", "main.tf", 'module "db"', False, False),
+    ],
+)
+def test_only_errors_that_a_deployment_would_have_count(summary, file, block, may_lack_files, expected):
+    diagnostic = {"severity": "error", "summary": summary, "range": {"filename": file}, "snippet": {"context": block}}
+    assert is_module_error(diagnostic, may_lack_files=may_lack_files) == expected
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> World:
+    tools.tofu()
+    return World(tmp_path).environment()
+
+
+def root(world: World, name: str, text: str = "", **spec: object) -> World:
+    backend = f'terraform {{\n  backend "local" {{ path = "{world.tmp}/{name}.tfstate" }}\n}}\n'
+    unit = resource("units.gitops.nyl/v1", "OpenTofu", name, {"source": {"path": name}} | spec)
+    return world.write(f"{name}/main.tf", backend + text).write(f"units/{name}.yaml", unit)
+
+
+def check(world: World, *, exits: int) -> str:
+    world.commit(push=False)
+    return world.plan("-e", "dev", "--preview", "--base", "main", exits=exits).stdout
+
+
+@pytest.mark.tools
+def test_a_failed_plan_fails_the_check_if_its_unit_is_edited_and_its_producers_are_idle(world):
+    root(root(world, "network"), "app", MISSING_FILE, dependsOn=["network"]).commit()
+    assert "could not be previewed" in check(root(world, "network", "# edited\n"), exits=2)
+    assert "could not be planned" in check(world.write("app/more.tf", "locals {}\n"), exits=1)
+    assert "could not be previewed" in check(root(world, "network", 'output "id" { value = 1 }\n'), exits=2)
+
+
+@pytest.mark.tools
+def test_a_module_with_unknown_inputs_is_validated_only_in_a_pull_request(world):
+    world.unit("release", writes={"tag": "1"}).commit()
+    root(world, "app", 'variable "tag" {}\n' + TYPO, variables={"tag": from_unit("release", "tag")})
+    assert "the module is invalid: Reference to undeclared input variable" in check(world, exits=1)
+    world.git("push", "-q", "origin", "main")
+    world.plan("-e", "dev", "--preview", exits=2)
+
+
+@pytest.mark.tools
+def test_conflicting_provider_versions_fail_the_check_without_secrets(world):
+    tools.providers()
+    world.commit()
+    root(
+        world,
+        "app",
+        'terraform {\n  required_providers { random = "~> 4.0" }\n}\n',
+        env={"optional": ["TF_CLI_CONFIG_FILE"]},
+    )
+    lock = 'provider "registry.opentofu.org/hashicorp/random" {\n  version = "3.9.0"\n}\n'
+    world.write("app/.terraform.lock.hcl", lock).environ["NYL_WITHHELD_VARIABLES"] = "*"
+    world.environ |= tools.TERRAFORM_ENVIRONMENT
+    assert "~> 4.0" in check(world, exits=1)
