@@ -274,6 +274,8 @@ class PromotionPath(Struct, frozen=True):
     required_soak_time: timedelta | None
     values: Mapping[str, ValueSelector]
     location: Location
+    plan_pull_requests: bool | None = None
+    """None plans nothing, like False, but warns about a change that has no plan."""
 
 
 class Enforcement(StrEnum):

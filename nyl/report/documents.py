@@ -59,6 +59,8 @@ class WrittenReport(Struct, frozen=True):
     """Whether `nyl reconcile --plan` accepts the report for all of its environments."""
     has_news: bool = True
     """Whether the report deserves a new pull request comment."""
+    revision: str = ""
+    """The source commit of a promotion, or of the only environment."""
 
 
 def report_document(report: Report) -> Document:
@@ -123,6 +125,9 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         has_plan=document["kind"] == ReportKind.PLAN and {"project" in each for each in sections.values()} == {True},
         has_news=_has_news(document),
     )
+    if len(sections) == 1:
+        [section] = sections.values()
+        report = replace(report, revision=section.get("source", ""))
     if document.get("operation") != "promote" or not (record := document["details"].get("record")):
         return report
     return replace(
@@ -131,6 +136,7 @@ def written_report(document: Mapping[str, Any]) -> WrittenReport:
         target=report.environments[0],
         state_revision=record["from"]["desiredCommit"],
         sequence=str(record["sequence"]),
+        revision=record["sourceCommit"],
     )
 
 

@@ -130,6 +130,7 @@ class ActionInputs:
     id: str = ""
     on_pause: OnPause = OnPause.WARN
     preview_label: str = ""
+    plan_only: bool = False
 
     @property
     def is_deploy(self) -> bool:
@@ -242,6 +243,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         approve_plan=reader.flag("approve-plan", False),
         stages=reader.lines("stages"),
         fail_on_unplanned=reader.flag("fail-on-unplanned", False),
+        plan_only=reader.flag("plan-only", False),
         path=reader.text("path"),
         revision=reader.text("revision"),
         reason=reader.text("reason"),
@@ -397,6 +399,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("plan-file", inputs.plan_file, Operation.RECONCILE, Operation.OPERATE),
         ("approve-plan", inputs.approve_plan and inputs.plan_file, Operation.RECONCILE),
         ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
+        ("plan-only", inputs.plan_only, Operation.PLAN),
         ("compare", inputs.compare, Operation.PLAN),
         ("plan-stages", inputs.plan_stages, Operation.PLAN),
         ("stages", inputs.stages, Operation.VALIDATE),

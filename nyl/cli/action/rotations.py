@@ -1,16 +1,30 @@
 """Find the promoted environments that a pull request's plan must include."""
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from nyl.cli.action.session import open_workspace
+from nyl.cli.shared.github_run import checked_out_proposal
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.diagnostics import NylError
+from nyl.engine.prepare.invocation import planned_first_stage
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
 from nyl.github.context import ActionsContext
 from nyl.project.resources import Environment
+
+
+def promotion_targets(merged: Collection[str], process: Surroundings) -> list[str]:
+    """Return the environments that a pull request plans as if its merge were promoted from the `merged` ones."""
+    with suppress(NylError):  # The command reports an invalid project.
+        workspace = open_workspace(process)
+        if proposal := checked_out_proposal(workspace):
+            project = workspace.worktree
+            environments = project.environments.values()
+            return [each.name for each in environments if planned_first_stage(project, each, proposal.branch) in merged]
+    return []
 
 
 def rotated_environments(process: Surroundings) -> list[str]:

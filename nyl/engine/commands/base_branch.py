@@ -207,7 +207,7 @@ class _Comparison:
             UnitAddress(row.unit, section.environment): row
             for section in report.environments
             for row in section.units
-            if _has_work(row)
+            if _has_work(row) and not section.awaits_promotion
         }
         # The plan lists producers first, so a consumer finds their results here.
         self._origin = cache(self._find_origin)
@@ -216,7 +216,8 @@ class _Comparison:
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
         """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
-        if not any(map(_has_work, section.units)):
+        # No merge starts the work in a promoted environment, so none of it is pending on the base branch.
+        if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
         versions = self._versions(section.environment)
         if not isinstance(versions, _Origin):

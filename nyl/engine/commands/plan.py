@@ -1,7 +1,7 @@
 """`nyl plan`: preview a reconcile or a teardown, without taking the lease or writing state."""
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, suppress
 from typing import Self
 
@@ -59,6 +59,7 @@ from nyl.engine.removal.teardown_warnings import (
 from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
+from nyl.engine.resolution.source_checks import undone_hotfix
 from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
@@ -128,6 +129,8 @@ class Planner(Struct, dict=True):
     """The promotion to the only selected environment."""
     part_without_state: Callable[[PreparedEnvironment], PreparedEnvironment] | None = None
     """Selects the units to plan in an environment that has no state. The default is all."""
+    part_before_promotion: Callable[[str], Set[str] | None] | None = None
+    """Selects the units to plan in a promoted environment, given its name. None stands for all."""
     preceding: dict[str, UpstreamOutcome] = {}
     forecasts: dict[UnitAddress, Forecast] = {}
     deployed: set[str] = field(default_factory=set)
@@ -184,7 +187,9 @@ class Planner(Struct, dict=True):
         except NylError as error:
             self.preceding[name] = UpstreamOutcome.failed(name, error)
             return EnvironmentReport.failed(name, error)
-        self.preceding[name] = UpstreamOutcome(_obstacles(name, survey))
+        # The merge does not deploy a promoted environment, so the others are planned with its recorded outputs.
+        if not _awaits_promotion(prepared):
+            self.preceding[name] = UpstreamOutcome(_obstacles(name, survey))
         report = yield from self._report(name, survey)
         if unaffected := tuple(unit for unit in prepared.order if unit not in survey.prepared.units):
             # A reconcile would run these units, so the plan must not count as up to date.
@@ -198,7 +203,7 @@ class Planner(Struct, dict=True):
             check_unit_names(name, only, whole.units)
         snapshot, notices = self._state(whole.environment)
         prepared = whole
-        if name in self.uninitialized and self.part_without_state is not None:
+        if name in self.uninitialized and self.part_without_state is not None and not _awaits_promotion(whole):
             prepared = self.part_without_state(whole)
         with self.invocation.open_slots() as slots:
             start = start_survey(self.invocation, prepared, snapshot, slots, planning=True)
@@ -212,6 +217,9 @@ class Planner(Struct, dict=True):
             self.deployed.add(survey.snapshot.environment_record.source_commit)
         warnings = [*notices, *survey.warnings, *survey.secret_warnings(reapplied)]
         warnings += _mistake_warnings(self.invocation.workspace, whole)
+        if prepared.source.override is not None:
+            store = self.invocation.states.store(prepared.environment)
+            warnings += undone_hotfix(self.invocation.workspace, prepared, store, survey.snapshot)
         if records := unapplied_records(prepared, survey.snapshot):
             from nyl.engine.promotion.records import rejected_promotions
 
@@ -230,10 +238,13 @@ class Planner(Struct, dict=True):
         prepared = survey.prepared
         commit = survey.prepared.source.commit
         only = self.named[name] if self.named is not None else None
-        leaving = survey.leaving if only is None else ()
         units = self._declared_units(survey, only)
         if only is None:
             units = _with_deletions(survey, units)
+        unaffected = self._unaffected(prepared, units)
+        units = tuple(row for row in units if row.unit not in unaffected)
+        survey = replace(survey, leaving=tuple(entry for entry in survey.leaving if entry.unit not in unaffected))
+        leaving = survey.leaving if only is None else ()
         units, plan_diagnostics = yield from self._with_driver_plans(survey, units)
         units = tuple(replace(row, moved_from=survey.ledger.moved_from(row.unit)) for row in units)
         declared = self.invocation.workspace.worktree.environments[name]
@@ -275,7 +286,18 @@ class Planner(Struct, dict=True):
             shipments=self._shipments(survey, units),
             pause=pause,
             replaces=survey.pausing.before.commit if prepared.source.override else None,
+            unaffected=unaffected,
+            awaits_promotion=_awaits_promotion(prepared),
         )
+
+    def _unaffected(self, prepared: PreparedEnvironment, units: Iterable[UnitReport]) -> tuple[str, ...]:
+        """Return the units of a promoted environment whose work, if any, comes from earlier merges."""
+        if self.part_before_promotion is None or not _awaits_promotion(prepared):
+            return ()
+        selected = self.part_before_promotion(prepared.name)
+        if selected is None:
+            return ()
+        return tuple(row.unit for row in units if row.unit not in selected)
 
     def _declared_units(self, survey: Survey, only: frozenset[str] | None) -> tuple[UnitReport, ...]:
         prepared = survey.prepared
@@ -314,7 +336,9 @@ class Planner(Struct, dict=True):
         wanted = {**plannable_executions(survey, units), **leaving}
         plans = yield from collect_driver_plans(self.invocation, recorded, wanted)
         rows = {row.unit: plans.shown(row, _permission(survey, row)) for row in units}
-        previews = Previews(self.invocation, survey, self.forecasts, rows)
+        # A copy hides the work that awaits a promotion from the other environments.
+        forecasts = dict(self.forecasts) if _awaits_promotion(survey.prepared) else self.forecasts
+        previews = Previews(self.invocation, survey, forecasts, rows)
         previews.mark(plans)
         if self.request.preview:
             yield from previews.collect(recorded)
@@ -352,6 +376,10 @@ class Planner(Struct, dict=True):
         if checked is None:
             return replace(unit, explanation=OUTSIDE)
         return replace(unit, explanation=explain(checked, survey.resolutions[unit.unit], survey.ledger))
+
+
+def _awaits_promotion(prepared: PreparedEnvironment) -> bool:
+    return prepared.source.proposal is not None and prepared.environment.source.promotion_path is not None
 
 
 def _mistake_warnings(workspace: Workspace, prepared: PreparedEnvironment) -> Iterator[Diagnostic]:

@@ -4,17 +4,23 @@
 request, whose comment decides which destructions the merge approves.
 """
 
+import shlex
 from collections.abc import Callable, Set
+from contextlib import suppress
 from functools import cache, partial
 
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import CommandLine, map_commands
 from nyl.core.structs import replace
 from nyl.engine.commands.affected_units import unaffected_units, without_units
 from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
 from nyl.engine.commands.pending_destructions import with_pending_destructions
 from nyl.engine.commands.plan import Planner
+from nyl.engine.commands.promoted_changes import UnitChanges, with_unplanned_promotions
 from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.model.requests import PlanRequest
-from nyl.engine.model.results import Report
+from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
@@ -36,8 +42,13 @@ def plan_pull_request(workspace: Workspace, request: PlanRequest, base_branch: s
     if request.base_commit is not None and not (request.units or request.explain):
         unaffected = cache(partial(unaffected_units, invocation, request.base_commit))
         planner.part_without_state = partial(_affected_part, unaffected)
+        # A promoted environment has the work of earlier merges, so the same applies there.
+        if request.source.proposal is not None:
+            changes = UnitChanges(invocation, request.base_commit, request.source.proposal.commit)
+            planner.part_before_promotion = partial(_reached_part, planner, changes, request.base_commit)
 
     report = planner.report()
+    report = replace(report, environments=tuple(_before_promotion(each, base_branch) for each in report.environments))
 
     # A reviewer must see the edits that relax later reviews.
     if policies := invocation.load_policies():
@@ -53,6 +64,7 @@ def compare_with_base(workspace: Workspace, report: Report, base: str, concurren
     compared = with_pending_destructions(workspace, compared, base, concurrency)
     if _has_pending_work(compared) and _enables_deployments(workspace, base):
         compared = report
+    compared = with_unplanned_promotions(workspace, compared, base)
     return with_unplanned_roots(workspace, compared, base)
 
 
@@ -61,6 +73,36 @@ def _affected_part(unaffected: Callable[[], Set[UnitAddress]], prepared: Prepare
     if not omitted:
         return prepared
     return without_units(prepared, omitted)
+
+
+def _reached_part(planner: Planner, changes: UnitChanges, base: str, environment: str) -> Set[str] | None:
+    with suppress(NylError):  # If the base is invalid, every unit is planned.
+        if SourceRemote(planner.invocation.workspace).has_commit(base):
+            return changes.reached(environment, planner.forecasts)
+    return None
+
+
+def _before_promotion(section: EnvironmentReport, base_branch: str) -> EnvironmentReport:
+    """Keep a promoted environment's diagnostics about the pull request, and make their fixes plan its commit."""
+    if not section.awaits_promotion:
+        return section
+
+    def with_base(line: CommandLine) -> CommandLine:
+        if line.name != "plan" or line.is_for_review:
+            return line
+        return line.with_options(base=shlex.quote(base_branch))
+
+    kept = (each for each in section.diagnostics if _concerns_pull_request(each, section))
+    return replace(section, diagnostics=tuple(replace(each, fix=map_commands(each.fix, with_base)) for each in kept))
+
+
+def _concerns_pull_request(problem: Diagnostic, section: EnvironmentReport) -> bool:
+    # A new value can be promoted only after the merge.
+    if problem.code is Code.PROMOTION_MISSING or problem.unit in section.unaffected:
+        return False
+    # Otherwise a pause, say, would cause a comment on every pull request.
+    is_affected = bool(section.units) or not section.unaffected
+    return is_affected or problem.severity is Severity.ERROR
 
 
 def _has_pending_work(report: Report) -> bool:

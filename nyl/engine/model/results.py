@@ -516,13 +516,15 @@ class EnvironmentReport(Struct, frozen=True):
     base_source: str | None = None
     """plan: the commit that the pull request's base branch deploys, if the units were compared with it."""
     unaffected: tuple[str, ...] = ()
-    """plan: the units that have no row, because there is no state and the pull request does not affect them."""
+    """plan: the units that have no row, because the pull request does not affect them."""
     shipments: tuple[Shipment, ...] = ()
     """plan, promote: the commits since the last run, and those of promoted values. Used only for text."""
     pause: "Pause | None" = None
     """Set if a rollback has paused the environment's automatic deployments."""
     replaces: str | None = None
     """plan --source: the commit that is deployed now."""
+    awaits_promotion: bool = False
+    """plan: `source` is a pull request, which only a promotion would deploy here."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

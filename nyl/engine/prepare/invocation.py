@@ -22,7 +22,7 @@ from nyl.engine.prepare.environment import (
     prepare_environment,
     render_environment,
 )
-from nyl.engine.prepare.promotions import PromotionChangedError, recorded_source
+from nyl.engine.prepare.promotions import PromotionChangedError, earlier_stages, recorded_source, source_path
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.sources import Source, check_snapshot_source, decide_source, promoted_source, watch_sources
 from nyl.engine.prepare.states import States, selected_environments
@@ -30,6 +30,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.git.config import Identity
 from nyl.git.history import is_ancestor
 from nyl.git.worktree.status import WorktreeSnapshot, capture
+from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit
 from nyl.state.model.promotions import PromotionRecord
@@ -258,8 +259,10 @@ def _source(
     requires_promotion: bool,
     promotions: Mapping[str, PromotionRecord],
 ) -> Source:
-    if (proposal := choice.proposal) is not None and _follows(environment.source, proposal.branch):
-        return Source(proposal.commit, is_proposal=True, proposal=proposal)
+    if (proposal := choice.proposal) is not None:
+        first = planned_first_stage(invocation.workspace.worktree, environment, proposal.branch)
+        if first is not None or _follows(environment.source, proposal.branch):
+            return Source(proposal.commit, is_proposal=True, proposal=proposal)
     if snapshot is not None:
         return Source(snapshot.commit, snapshot=snapshot)
     if choice.override is None and (path := environment.source.promotion_path) is not None:
@@ -267,6 +270,17 @@ def _source(
             return promoted_source(invocation.workspace, environment, promotions[path])
         return recorded_source(invocation.states, environment, required=requires_promotion)
     return decide_source(invocation.workspace, environment, choice.override)
+
+
+def planned_first_stage(project: Project, environment: Environment, branch: str | None) -> str | None:
+    """If pull requests into `branch` plan a promoted environment, return the environment that their merges deploy."""
+    path = source_path(project, environment)
+    if branch is None or path is None or not path.plan_pull_requests:
+        return None
+    stages = earlier_stages(project, environment)
+    if stages and _follows(stages[0].source, branch):
+        return stages[0].name
+    return None
 
 
 def _follows(source: EnvironmentSource, branch: str | None) -> bool:

@@ -16,7 +16,8 @@ from nyl.engine.prepare.sources import Source, promoted_source
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.validation import source_errors
-from nyl.project.resources import Environment
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -79,6 +80,23 @@ class AssumedPromotion(Struct, frozen=True):
 
 class PromotionChangedError(NylError):
     """A promotion landed between selecting the source commit and taking the lease."""
+
+
+def source_path(project: Project, environment: Environment) -> PromotionPath | None:
+    """Return the path that promotes an environment's source commit, if any."""
+    return project.promotion_paths.get(environment.source.promotion_path or "")
+
+
+def earlier_stages(project: Project, environment: Environment) -> list[Environment]:
+    """Return the environments that a commit passes, in order, before it is promoted to this one."""
+    stages = list[Environment]()
+    while path := source_path(project, environment):
+        earlier = project.environments.get(path.from_environment)
+        if earlier is None or earlier in stages:
+            return []  # the project is invalid
+        stages.insert(0, earlier)
+        environment = earlier
+    return stages
 
 
 def recorded_source(states: States, environment: Environment, *, required: bool) -> Source:

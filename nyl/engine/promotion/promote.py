@@ -41,9 +41,10 @@ from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledStates
 from nyl.engine.resolution.producers import ForeignProducers, Unavailable
 from nyl.engine.resolution.shipments import source_shipments, value_shipments
+from nyl.engine.resolution.source_checks import undone_hotfix
 from nyl.engine.rules.approvals import Approver, ApproverLookup, ApproverQuery, ApproverSources
 from nyl.engine.rules.decision import DecisionStatus
-from nyl.engine.rules.next_steps import retry_command
+from nyl.engine.rules.next_steps import REVIEW_SCRIPTS, retry_command
 from nyl.engine.run.survey import Survey, survey_environment
 from nyl.engine.run.transaction import DraftTransition, StateChange, StateOperation, operate_on, report_of
 from nyl.git.config import Identity
@@ -260,9 +261,10 @@ class _Promoter:
         previous = _document(search.previous)
         if promotion is None:
             notices = rejection_notice(search, search.record, Severity.WARNING) if search.record else ()
+            hotfixes = _hotfix_warnings(workspace, self._target, snapshot)
             return StateChange(
                 details={"outcome": "unchanged", "record": previous, "previous": previous},
-                diagnostics=(*notices, *_secret_warnings(workspace, self._target, snapshot)),
+                diagnostics=(*hotfixes, *notices, *_secret_warnings(workspace, self._target, snapshot)),
             )
         check_allowed_source(workspace, self._target, str(workspace.head))
         record = promotion_record(search, promotion, requester, self._source_units or {})
@@ -270,6 +272,7 @@ class _Promoter:
         check_allowed_source(workspace, self._target, record.source_commit)
         mistakes = _check_target(workspace, self._target, record, snapshot.promotions)
         reruns = _check_rollback(workspace, self._target, record, snapshot) if record.rollback else ()
+        hotfixes = _hotfix_warnings(workspace, self._target, _with_record(snapshot, record))
         # The warning's command must suit the state that this command leaves, or it would omit the release's units.
         left = snapshot if request.dry_run else _with_record(snapshot, record)
         secrets = _secret_warnings(workspace, self._target, left)
@@ -287,7 +290,7 @@ class _Promoter:
                 "previous": previous,
                 "skipped": _skipped(search, promotion),
             },
-            diagnostics=(*promotion_warnings(search, promotion, record), *mistakes, *secrets, *reruns),
+            diagnostics=(*hotfixes, *promotion_warnings(search, promotion, record), *mistakes, *secrets, *reruns),
         )
 
 
@@ -415,6 +418,19 @@ def _check_rollback(
     return _rerun_warnings(name, survey)
 
 
+def _hotfix_warnings(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> tuple[Diagnostic, ...]:
+    """Warn if deploying the promotion undoes a hotfix. This is only advice, so an error does not prevent it."""
+    record = snapshot.environment_record
+    if record is None or record.override is None:
+        return ()
+    with suppress(NylError):
+        if source := _source(workspace, environment, snapshot.promotions):
+            with _open_target(workspace, environment, source) as invocation:
+                store = invocation.states.store(environment)
+                return undone_hotfix(workspace, invocation.prepare(environment.name), store, snapshot)
+    return ()
+
+
 def _secret_warnings(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> list[Diagnostic]:
     """Warn about the target's rotated secrets. They are only advice, so an error does not prevent the promotion."""
     if not workspace.config.secrets.uses_sops:
@@ -468,12 +484,11 @@ def _rerun_warnings(name: str, survey: Survey) -> tuple[Diagnostic, ...]:
     message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
     reconcile = Sentence("run ", command("reconcile", name, no_destroy=True), " to roll back")
     # `nyl-promote` reconciles in the same run.
-    cancel = "cancel the run before it deploys if a script must not run again"
-    fix = Sentence(Phrase(reconcile, in_workflow=cancel))
+    fix = Sentence(Phrase(reconcile, in_workflow=Sentence(REVIEW_SCRIPTS)))
     if stopped:
         check = f"check what the last execution of {enumerated(stopped)} changed and run "
         retries = listed(retry_command(name, unit) for unit in stopped)
-        fix = Sentence(Phrase("", in_workflow=f"{cancel}; "), check, retries, ", then ", reconcile)
+        fix = Sentence(Phrase("", in_workflow=Sentence(REVIEW_SCRIPTS, "; ")), check, retries, ", then ", reconcile)
     return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
 
 

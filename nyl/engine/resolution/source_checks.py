@@ -270,6 +270,16 @@ def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) ->
     return commit in remote.matching_tips(["refs/tags/*"]).values()
 
 
+def undone_hotfix(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Warn if a version that a person has chosen lacks the deployed hotfix. A rollback is not a hotfix."""
+    pause = snapshot.pause
+    if pause is not None and pause.current_commit == pause.restored_commit:
+        return ()
+    return _replaced_override(workspace, prepared, store, snapshot)
+
+
 def _replaced_override(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
@@ -309,11 +319,14 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
     keep = "merge it"
     if path:
         keep = Sentence("merge it and run ", command("promote", path=path))
+    fix: str = Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix))
+    if prepared.source.override is not None:
+        fix = "to keep its changes, choose a commit that contains them"
     return Diagnostic(
         Code.SOURCE_OVERRIDE_ENDED,
         f"{name} returns from commit {hotfix}, which was deployed with --source, to {prepared.source.commit[:12]}. "
         f"These units go back: {', '.join(units)}.",
-        Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix)),
+        fix,
         Severity.WARNING,
         name,
     )
@@ -341,6 +354,9 @@ def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: Sta
     promotion = prepared.source.promotion
     record = snapshot.environment_record
     access = store.access
+    # A shallow clone may lack the transition that the last step reads.
+    if record is not None and record.override is not None and record.override.source_commit == record.source_commit:
+        return True
     if promotion is not None and record is not None:
         # If the promoted commit was already applied, only --source can have replaced it since.
         applied = record.applied_promotion_sequence or 0

@@ -26,6 +26,8 @@ DIGEST = "<digest>"
 """The placeholder for the digest of a plan that has not been shown."""
 ROLLBACK_REASON = "rollback"
 """One word, so that it is the same in a shell and in a workflow's form."""
+REVIEW_SCRIPTS = Phrase("to check them before they run, select `plan-only` when you start a rollback")
+"""The advice of `nyl-promote` about the scripts that a rollback repeats."""
 
 _UNREVIEWED = (Cause.OUTSIDE_PLAN, Cause.UNSEEN)
 

@@ -216,6 +216,7 @@ def build_promotion_paths(found: Iterable[tuple[Mapping[str, Any], Location]]) -
             required_soak_time=parse_duration(spec["requiredSoakTime"]) if "requiredSoakTime" in spec else None,
             values={key: ValueSelector(**value["select"]) for key, value in spec.get("values", {}).items()},
             location=location,
+            plan_pull_requests=spec.get("planPullRequests"),
         )
     return result
 

@@ -49,6 +49,7 @@ from nyl.report.markdown.plan_record import Displayed, shown_line
 from nyl.report.markdown.problems import (
     environment_block,
     error_block,
+    hotfix_block,
     paths_block,
     promotion_blocks,
     warning_block,
@@ -156,6 +157,7 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
 
     # The alerts come first, for a reviewer who reads only the first screen.
     yield _head(report, outcomes, pending, context)
+    yield hotfix_block(report.all_diagnostics)
     yield from _alerts(groups, report.kind, is_one=is_one)
     yield destroyed_block(report.environments, qualified=qualified)
     yield pending_block(pending, _base(context), qualified=qualified, deploys=not report.is_plan_only)
@@ -168,6 +170,7 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
     for section in report.environments:
         yield from incident_blocks(section, report.facts, context)
     yield next_step_block(report)
+    yield _promotion_note(outcomes)
     yield environment_block(report.all_diagnostics)
     yield error_block(report.diagnostics)
 
@@ -186,6 +189,17 @@ def _environment_blocks(report: Report, context: MarkdownContext) -> Iterator[Bl
     yield checks_block(report.environments)
     yield warning_block(report.diagnostics)
     yield _origin_block(report, context)
+
+
+def _promotion_note(outcomes: Sequence[Outcome]) -> Block | None:
+    names = environments_of(each for each in outcomes if each.section.awaits_promotion and not each.is_quiet)
+    if not names:
+        return None
+    note = (
+        f"Merging deploys and approves nothing in {code_list(names)}. A unit's plan there shows what a promotion would "
+        "do, including earlier merges that have not been promoted. It uses the last promoted values."
+    )
+    return Block.title(Rank.ALARMS, f"> [!NOTE]\n> {note}", Part.WARNINGS)
 
 
 def _own_and_pending(report: Report) -> tuple[list[Outcome], list[Outcome]]:
@@ -239,6 +253,8 @@ def _summary(report: Report, outcomes: Sequence[Outcome], pending: Sequence[Outc
         summary += f"; {counted(removed, 'environment')} no longer declared"
     if unplanned := sum(each.code is Code.ROOT_UNPLANNED for each in report.diagnostics):
         summary += f"; {counted(unplanned, 'changed root')} not planned"
+    if promoted := sum(each.code is Code.PROMOTION_UNPLANNED for each in report.diagnostics):
+        summary += f"; {counted(promoted, 'changed environment')} not planned"
     if report.policy_changes:
         summary += "; policies changed"
     if pending:

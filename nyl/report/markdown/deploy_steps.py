@@ -42,8 +42,10 @@ def later_stages_note(later: Sequence[str]) -> str:
     )
 
 
-def plan_note(commit: str) -> str:
+def plan_note(commit: str, *, is_plan_only: bool) -> str:
     """Return the note that tells the reviewers what they approve."""
+    if is_plan_only:
+        return f"This is the plan for deploying {code(commit[:12])}."
     return (
         f"The next job deploys {code(commit[:12])}. A required reviewer's approval includes this plan's deletions, "
         "replacements and manual units. Without one, they wait for their digests, as teardowns always do."

@@ -24,7 +24,7 @@ from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joine
 from nyl.report.markdown.escape import code, fence, prose
 from nyl.report.markdown.problems import diagnostic_item, linked_prose
 from nyl.report.markdown.variants import shortened
-from nyl.report.markdown.workflow_hints import rollback_workflows
+from nyl.report.markdown.workflow_hints import has_plan_only, rollback_workflows
 
 _CAUSES = (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.ATTESTATION_FAILED)
 _LONGEST_TITLE = 120
@@ -91,12 +91,23 @@ def _commit(commit: str, facts: Facts | None) -> str:
     return f"{code(commit[:12])} {title}".strip()
 
 
+def _plan_only_advice(incident: Incident, context: MarkdownContext, steps: int) -> list[str]:
+    workflow = "nyl-operate" if incident.rollback[-1].has("source") else "nyl-promote"
+    chooses_version = any(step.name == "promote" or step.has("source") for step in incident.rollback)
+    if not (chooses_version and has_plan_only(context, workflow)):
+        return []
+    where = " in the last step" if steps > 1 else ""
+    return [f"To read the plan first, select `plan-only`{where}."]
+
+
 def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownContext) -> list[str]:
     """Prefer workflows, because a command runs with the reader's credentials and bypasses the required reviewers."""
     workflows = rollback_workflows(section, incident, context)
     if workflows:
         steps = ", then ".join(map(linked_prose, workflows))
-        advice = (*precautions(incident), *next_merge_advice(incident, pauses=not context.ignores_pauses))
+        advice = _plan_only_advice(incident, context, len(workflows))
+        advice += precautions(incident)
+        advice += next_merge_advice(incident, pauses=not context.ignores_pauses)
         return [" ".join([f"To roll back, run {steps}.", *map(prose, advice)])]
     review = prose(review_advice(incident))
     script = fence(rollback_script(incident.rollback), "sh")

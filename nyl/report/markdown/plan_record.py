@@ -169,7 +169,11 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
     """Return the text that ends the comment, or '' if it displays no destructive change."""
     sections = {section.environment: section for section in report.environments}
-    environments = {name: _shown_environment(sections[name], units) for name, units in _merged(displayed).items()}
+    environments = {}
+    for name, units in _merged(displayed).items():
+        # The merge approves nothing there, even if the environment follows the branch again later.
+        if not sections[name].awaits_promotion:
+            environments[name] = _shown_environment(sections[name], units)
     if not environments:
         return ""
     return f"\n\n<!-- nyl:shown v1 {encode_record(ShownRecord(head, environments))} -->"

@@ -22,11 +22,12 @@ _ALERTS = frozenset(
         Code.ENVIRONMENT_UNKNOWN,
         Code.STATE_MISSING,
         Code.ROOT_UNPLANNED,
+        Code.PROMOTION_UNPLANNED,
         Code.ENVIRONMENT_PAUSED,
         Code.ENVIRONMENT_RESUMED,
     }
 )
-_SHOWN_SEPARATELY = _ALERTS | {Code.PLAN_UNITS_LEAVING}
+_SHOWN_SEPARATELY = _ALERTS | {Code.PLAN_UNITS_LEAVING, Code.SOURCE_OVERRIDE_ENDED}
 """Warnings that have a dedicated block."""
 _LONGEST = 2_000
 _FAILURES = frozenset(
@@ -57,7 +58,7 @@ def error_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
 
 
 def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
-    """Return an alert for removed or paused environments, new ones that have no state, and unplanned roots."""
+    """Return an alert for removed or paused environments, new ones that have no state, and unplanned changes."""
     warnings = [each for each in _with_severity(diagnostics, Severity.WARNING) if each.code in _ALERTS]
     if not warnings:
         return None
@@ -72,6 +73,14 @@ def environment_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     level = "CAUTION" if any(map(is_removed_environment, warnings)) else "IMPORTANT"
     items = (f"> [!{level}]{bullets[0]}", *bullets[1:])
     return Block(Rank.ERRORS, lambda: "".join(items), Part.WARNINGS, times=0, least=lambda: items, names=Part.WARNINGS)
+
+
+def hotfix_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
+    """Return an alert for the hotfixes that a deployment undoes, if any."""
+    items = [f"\n> {diagnostic_item(each)}" for each in diagnostics if each.code is Code.SOURCE_OVERRIDE_ENDED]
+    if not items:
+        return None
+    return Block.title(Rank.LEAVING, "> [!CAUTION]" + "".join(items), Part.WARNINGS)
 
 
 def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
@@ -97,6 +106,7 @@ def promotion_blocks(report: Report) -> Iterator[Block | None]:
     # A promotion along an unknown path has no target.
     target = "".join(f" to {code(section.environment)}" for section in report.environments)
     yield Block.title(Rank.HEADLINE, f"## Promotion{target}: {outcome}", Part.ENVIRONMENTS)
+    yield hotfix_block(report.all_diagnostics)
     yield error_block(report.all_diagnostics)
     if record := report.details.get("record"):
         (section,) = report.environments

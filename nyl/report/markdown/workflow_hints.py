@@ -12,6 +12,7 @@ from nyl.core.sentences import REASON, UNSET_VARIABLES, CommandLine, Phrase, Sen
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident, Report, ReportKind, UnitReport
+from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
 from nyl.engine.rules.pauses import IS_PAUSED
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code
@@ -105,6 +106,11 @@ def workflow_for(line: CommandLine, context: MarkdownContext) -> str:
     return _Hints(context, {}, context.branch, is_teardown=False).generated_workflow(line) or str(line)
 
 
+def has_plan_only(context: MarkdownContext, workflow: str) -> bool:
+    """Return whether a generated workflow has the checkbox `plan-only`, which those of earlier releases lack."""
+    return "plan-only" in context.workflow_inputs.get(workflow, ())
+
+
 def approve_url(context: MarkdownContext) -> str:
     """Return the URL of the workflow that approves waiting units, or ''."""
     return context.approve_workflow or context.workflows.get("nyl-approve", "")
@@ -142,6 +148,8 @@ class _Hints:
     def _part(self, part: object) -> object:
         if part == IS_PAUSED and self.context.ignores_pauses:
             return "These workflows still deploy every merge. To pause them, run `nyl update github`."
+        if part == REVIEW_SCRIPTS and not has_plan_only(self.context, "nyl-promote"):
+            return "cancel the run before it deploys if a script must not run again"
         if isinstance(part, Phrase) and part.in_workflow is not None:
             return self._text(part.in_workflow)
         if self.context.is_preview_job and (text := self._in_preview_job(part)):
