@@ -1,15 +1,17 @@
 """Stage a build context and build an image from it, with buildah or `docker buildx build`.
 
-A staged context has exactly the files in the execution key, with modes independent of the umask. buildah needs no
-daemon, and its own configuration selects storage and isolation. buildx uses the builder instance that the user
-selected.
+A staged context has exactly the files in the execution key and the directories that are not ignored, with modes
+independent of the umask. buildah needs no daemon, and its own configuration selects storage and isolation. buildx uses
+the builder instance that the user selected.
 """
 
 import json
 import os
+import posixpath
 import re
 import secrets
 import shutil
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -21,16 +23,18 @@ from nyl.core.canonical import is_digest
 from nyl.core.structs import replace
 from nyl.core.tool_result import NOT_ON_PATH, ToolResult
 from nyl.units.commands.steps import interruption_reason
+from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.ignoring import IgnoreRules, ignore_rules
 from nyl.units.images.credentials import docker_directory
 from nyl.units.images.dates import EPOCH_VARIABLE
 from nyl.units.images.registry import Registry
-from nyl.units.images.spec import ImageSpec
+from nyl.units.images.spec import IGNORE_FILES, ImageSpec
 from nyl.units.inputs import SourceField
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
 
 _BUILDAH = "buildah"
+_COMMIT_ARGUMENT = "NYL_BUILD_COMMIT"
 _DOCKER_ONLY = re.compile(rb"^[ \t]*(HEALTHCHECK|ONBUILD|SHELL)\s", re.IGNORECASE | re.MULTILINE)
 """Instructions that the default OCI image format cannot store."""
 _BUILDX = ("docker", "buildx")
@@ -73,9 +77,26 @@ class ImageBuildJob(Struct, frozen=True):
     """The digest under the execution key's tag, if that tag exists."""
     secret_files: Mapping[str, Path] = {}
     epoch: int = 0
-    """The date of the image and its files, in seconds since the epoch."""
+    """The date of the image and its files, in seconds since the epoch. buildx uses it only if `wants_epoch`."""
     is_forced: bool = False
     """Whether an operator requested a new build, which cached steps or base images would defeat."""
+
+    @property
+    def wants_epoch(self) -> bool:
+        """Whether the unit or its Dockerfile requests a date. A new date invalidates BuildKit's cache at `WORKDIR`."""
+        is_set = (self.spec.build_args or {}).get(EPOCH_VARIABLE) or self.context.variables.get(EPOCH_VARIABLE)
+        return bool(is_set) or EPOCH_VARIABLE in _declared_arguments(self.staged.dockerfile)
+
+    @property
+    def argument_options(self) -> list[str]:
+        """The options for build arguments, which both builders accept."""
+        arguments = dict(self.spec.build_args or {})
+        commits = self.context.commits if isinstance(self.context, UnitContext) else {}
+        commit = commits.get(self.spec.context.pointer, self.context.revision)
+        # buildah warns about an argument that the Dockerfile does not declare.
+        if commit and _COMMIT_ARGUMENT in _declared_arguments(self.staged.dockerfile):
+            arguments.setdefault(_COMMIT_ARGUMENT, commit)
+        return [word for name, value in arguments.items() for word in ("--build-arg", f"{name}={value}")]
 
     @property
     def mount_options(self) -> list[str]:
@@ -123,9 +144,19 @@ def stage(spec: ImageSpec, context: ExecutionContext) -> Staged:
             raise StagingFailed(f"directory {source.path} does not exist")
         rules = _read_rules(_locate(source, path, context) for path in ignore_files)
         copies.append(directory / str(number))
-        _copy_tree(original, copies[-1], rules.ignores)
+        _copy_tree(original, copies[-1], rules.ignores, _committed_directories(source, context))
     dockerfile = _stage_dockerfile(_locate(spec.context, spec.dockerfile_path, context), spec, directory)
     return Staged(copies[0], dict(zip(spec.contexts, copies[1:], strict=True)), dockerfile)
+
+
+def missing_ignore_file(spec: ImageSpec, context: ExecutionContext) -> str | None:
+    """Return the path of the ignore file that a Dockerfile in a subdirectory of its context lacks, if any."""
+    dockerfile = _locate(spec.context, spec.dockerfile_path, context)
+    if _locate(spec.context, spec.context.path, context) not in dockerfile.parent.parents:
+        return None
+    if any(Path(f"{dockerfile}{suffix}").is_file() for suffix in IGNORE_FILES):
+        return None
+    return f"{posixpath.normpath(spec.dockerfile_path)}.dockerignore"
 
 
 def read_digest(path: Path) -> str | None:
@@ -209,7 +240,7 @@ def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Pat
         *job.mount_options,
         *(("--platform", platform) if platform else ()),
         *(("--target", spec.target) if spec.target else ()),
-        *(word for name, value in (spec.build_args or {}).items() for word in ("--build-arg", f"{name}={value}")),
+        *job.argument_options,
         *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
         *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
         *(word for cache in spec.cache_to for word in ("--cache-to", cache)),
@@ -249,15 +280,18 @@ def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
     """Return the options of `docker buildx build`."""
     spec = job.spec
     staged = job.staged
-    # The containerd image store unpacks by default, which BuildKit cannot combine with rewritten timestamps.
-    output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false,rewrite-timestamp=true"
+    output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false"
+    if job.wants_epoch:
+        # BuildKit cannot unpack an image with rewritten timestamps. Before Docker 29.1.3, the containerd image store
+        # unpacks every image that it stores, despite `unpack=false`.
+        output += ",store=false,rewrite-timestamp=true"
     return [
         *("--progress", "plain", "--provenance=false", "--sbom=false"),
         *("--file", str(staged.dockerfile), "--metadata-file", str(_metadata_file(job))),
         *(("--platform", ",".join(spec.platforms)) if spec.platforms else ()),
         *(("--target", spec.target) if spec.target else ()),
-        *("--build-arg", f"{EPOCH_VARIABLE}={job.epoch}"),
-        *(word for name, value in (spec.build_args or {}).items() for word in ("--build-arg", f"{name}={value}")),
+        *(("--build-arg", f"{EPOCH_VARIABLE}={job.epoch}") if job.wants_epoch else ()),
+        *job.argument_options,
         *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
         *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
         *(word for cache in (spec.cache_to if push else ()) for word in ("--cache-to", cache)),
@@ -265,6 +299,15 @@ def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
         *job.mount_options,
         *("--output", output),
     ]
+
+
+def _declared_arguments(dockerfile: Path) -> set[str]:
+    """Return the names in a Dockerfile's `ARG` instructions."""
+    text = dockerfile.read_text(encoding="utf-8-sig", errors="replace")
+    without_comments = re.sub(r"(?m)^[ \t]*(#.*)?\n", "", text)
+    instructions = re.sub(r"\\[ \t]*\n", "", without_comments)
+    declarations = re.findall(r"(?im)^[ \t]*ARG[ \t](.*)", instructions)
+    return {word.partition("=")[0] for declaration in declarations for word in declaration.split()}
 
 
 def _locate(source: SourceField, path: str, context: ExecutionContext) -> Path:
@@ -279,32 +322,57 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
     return IgnoreRules()
 
 
-def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool]) -> None:
-    target.mkdir(mode=0o755)
-    target.chmod(0o755)
-    for directory, subdirectories, files in os.walk(source, onerror=_fail):
-        links = [name for name in subdirectories if Path(directory, name).is_symlink()]
-        for name in (*files, *links):
-            file = Path(directory, name)
-            relative = file.relative_to(source)
-            if not ignores(relative.as_posix()):
-                _copy_file(file, target / relative, target)
+def _committed_directories(source: SourceField, context: ExecutionContext) -> set[str]:
+    """Return a build context's directories. The checkout lacks those whose files are all ignored."""
+    if not isinstance(context, UnitContext) or source.pointer not in context.listings:
+        return set()
+    parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
+    prefix = "".join(f"{part}/" for part in parts)
+    return _parents(path.removeprefix(prefix) for path, _ in context.listings[source.pointer].starting_with(prefix))
 
 
-def _fail(error: OSError) -> None:
-    raise error
+def _parents(paths: Iterable[str]) -> set[str]:
+    """Return all directories that lead to these relative paths."""
+    parents: set[str] = set()
+    for path in paths:
+        parent = posixpath.dirname(path)
+        while parent and parent not in parents:
+            parents.add(parent)
+            parent = posixpath.dirname(parent)
+    return parents
 
 
-def _copy_file(file: Path, target: Path, root: Path) -> None:
-    for parent in reversed(target.parents):
-        if parent.is_relative_to(root) and not parent.exists():
-            parent.mkdir(mode=0o755)
-            parent.chmod(0o755)
+def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool], committed_directories: set[str]) -> None:
+    checked_out = list(_list_files(source))
+    files = [path for path in checked_out if not ignores(path)]
+    directories = {path for path in committed_directories | _parents(checked_out) if not ignores(path)}
+    for path in ("", *sorted(directories | _parents([*files, *directories]))):
+        # On a case-insensitive file system, two committed names can be one directory.
+        (target / path).mkdir(exist_ok=True)
+        (target / path).chmod(0o755)
+    # BuildKit reuses a file from an earlier context if its path, size and time are equal. The file system's clock is
+    # too coarse to distinguish the contexts of units that run in parallel.
+    now = time.time_ns()
+    for path in files:
+        _copy_file(source / path, target / path, now)
+
+
+def _list_files(directory: Path, prefix: str = "") -> Iterator[str]:
+    """Yield the relative paths of files and symlinks."""
+    for entry in list(os.scandir(directory)):
+        if entry.is_dir(follow_symlinks=False):
+            yield from _list_files(directory / entry.name, f"{prefix}{entry.name}/")
+        else:
+            yield prefix + entry.name
+
+
+def _copy_file(file: Path, target: Path, time_ns: int) -> None:
     if file.is_symlink():
         target.symlink_to(file.readlink())
         return
     shutil.copyfile(file, target)
     target.chmod(0o755 if os.access(file, os.X_OK) else 0o644)
+    os.utime(target, ns=(time_ns, time_ns))
 
 
 def _stage_dockerfile(file: Path, spec: ImageSpec, directory: Path) -> Path:
@@ -316,7 +384,7 @@ def _stage_dockerfile(file: Path, spec: ImageSpec, directory: Path) -> Path:
     staged = directory / "build" / "Dockerfile"
     staged.parent.mkdir()
     shutil.copyfile(file, staged)
-    for suffix in (".containerignore", ".dockerignore"):
+    for suffix in IGNORE_FILES:
         staged.with_name(staged.name + suffix).touch()
     return staged
 
@@ -450,7 +518,9 @@ def _build_with_newest_bases(job: ImageBuildJob) -> ToolResult:
 def _run_buildx(job: ImageBuildJob, *options: str) -> ToolResult:
     _metadata_file(job).unlink(missing_ok=True)
     argv = [*_BUILDX, "build", *options, *buildx_options(job, push=True), str(job.staged.context)]
-    variables = {EPOCH_VARIABLE: str(job.epoch), **_login_variables(job)}
+    variables = dict(_login_variables(job))
+    if job.wants_epoch:
+        variables[EPOCH_VARIABLE] = str(job.epoch)
     return job.context.run(argv, variables=variables, cwd=job.context.temporary)
 
 

@@ -1,6 +1,7 @@
 """Build, push, tag and verify a unit's image."""
 
 import platform
+import re
 import secrets
 import shutil
 from collections.abc import Collection, Iterator, Mapping
@@ -15,10 +16,19 @@ from nyl.core.clock import format_duration
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
-from nyl.units.context import UnitContext
+from nyl.units.context import UnitContext, show_progress
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.ignoring import IgnoreFileInvalid
-from nyl.units.images.builders import Buildah, Builder, Buildx, ImageBuildJob, PushedImage, StagingFailed, stage
+from nyl.units.images.builders import (
+    Buildah,
+    Builder,
+    Buildx,
+    ImageBuildJob,
+    PushedImage,
+    StagingFailed,
+    missing_ignore_file,
+    stage,
+)
 from nyl.units.images.credentials import (
     CredentialsUnfit,
     docker_directory,
@@ -58,10 +68,12 @@ class _StoredImages(Struct, frozen=True):
 
     existing: ImageManifest | None
     """The image with the execution key's tag."""
+    shared: ImageManifest | None
+    """The image with the tag from `shared_key_tag`, which another environment may have built."""
     previous: ImageManifest | None
     """The receipt's image."""
     intact: tuple[ImageManifest, ...]
-    """Those of the two that have all their platforms."""
+    """Those of the three that have all their platforms."""
 
 
 class _TagConflict(Exception):
@@ -78,7 +90,7 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     started = False
     try:
         with _open_registry(spec, context) as access:
-            stored = _stored_images(context, access.registry)
+            stored = _stored_images(unit, context, access.registry)
             started = True
             return _publish(unit, spec, context, access, stored)
     except _TagConflict as error:
@@ -119,6 +131,22 @@ def key_tag(execution_key: str) -> str:
     return f"nyl-{execution_key.removeprefix('sha256:')[:16]}"
 
 
+def shared_key_tag(unit: ResolvedUnit, context: ExecutionContext) -> str | None:
+    """Return the key tag for all environments whose inputs differ only by their name in `spec.tags`, if it has one."""
+    if not isinstance(context, UnitContext) or context.key_with is None:
+        return None
+    spec = image_spec(unit.spec)
+    # A cleanup of previews' images must not delete a deployed one, and secrets can differ between environments.
+    if context.is_preview or spec.build_secrets:
+        return None
+    # `latest` does not contain the name `test`. The placeholder cannot occur in a real tag.
+    name = re.compile(rf"(?<![a-z]){re.escape(unit.environment)}(?![a-z])", re.IGNORECASE)
+    tags = [name.sub("{environment}", tag) for tag in spec.tags]
+    if tags == list(spec.tags):
+        return None
+    return key_tag(context.key_with({"tags": tags}))
+
+
 def digest_tag(digest: str) -> str:
     """Return the permanent tag that protects a digest from the registry's garbage collection."""
     return f"nyl-{digest.replace(':', '-')}"
@@ -143,12 +171,22 @@ def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, 
     return tuple(tag for tag in spec.tags if tag in other.get("tags", ()))
 
 
-def _stored_images(context: ExecutionContext, registry: Registry) -> _StoredImages:
+def _stored_images(unit: ResolvedUnit, context: ExecutionContext, registry: Registry) -> _StoredImages:
     existing = registry.manifest(key_tag(context.execution_key))
+    shared_tag = shared_key_tag(unit, context)
+    shared = registry.manifest(shared_tag) if shared_tag else None
     recorded = _receipt_digests(context.receipt)
     previous = registry.manifest(recorded[0]) if recorded else None
-    intact = tuple(image for image in (existing, previous) if image and _is_complete(image, registry))
-    return _StoredImages(existing, previous, intact)
+    intact = tuple(image for image in (existing, shared, previous) if image and _is_complete(image, registry))
+    return _StoredImages(existing, shared, previous, intact)
+
+
+def _reusable_image(stored: _StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
+    """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
+    for image in (stored.existing, stored.shared):
+        if image and image in stored.intact and _matches_platform(image, spec, registry):
+            return image
+    return None
 
 
 def _publish(
@@ -159,8 +197,9 @@ def _publish(
     existing = stored.existing
     intact = stored.intact
     is_forced = _is_forced(context.receipt, tag, has_image=stored.previous in intact)
-    if existing and existing in intact and not is_forced and _matches_platform(existing, spec, registry):
-        pushed: PushedImage | Failed | Uncertain = PushedImage(existing.digest, {})
+    reused = None if is_forced else _reusable_image(stored, spec, registry)
+    if reused:
+        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, {})
     else:
         pushed = _build(unit, spec, context, access, existing, is_forced=is_forced)
     if not isinstance(pushed, PushedImage):
@@ -174,13 +213,12 @@ def _publish(
     for image in intact:
         if image != manifest:
             _protect_previous(image, registry, context)
-    if existing and existing != manifest:
-        _move_key_tag(tag, manifest, registry, context)
+    _set_key_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
     own_digests = {*_receipt_digests(context.receipt)[:1], *((existing.digest,) if existing else ())}
     with context.stopping() as stop:
         for extra_tag in spec.tags:
             if extra_tag not in skipped:
-                _set_tag(extra_tag, manifest, own_digests, unit, registry, stop)
+                _set_tag(extra_tag, manifest, own_digests, unit, context.receipt, registry, stop)
     if skipped:
         context.warn(
             f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
@@ -218,7 +256,10 @@ def _build(
         job = ImageBuildJob(
             unit, spec, staged, context, access.registry, tag, access.login_file, known, files, epoch, is_forced
         )
-        return _BUILDERS[spec.tool]().push(job)
+        pushed = _BUILDERS[spec.tool]().push(job)
+    if isinstance(pushed, PushedImage) and (ignore_file := missing_ignore_file(spec, context)):
+        show_progress(context, f"To rebuild this image only when its own files change, create {ignore_file}.")
+    return pushed
 
 
 def _is_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> bool:
@@ -247,10 +288,14 @@ def _protect(manifest: ImageManifest, registry: Registry) -> None:
     for digest in (*(digest for _, digest in manifest.platforms or ()), manifest.digest):
         tag = digest_tag(digest)
         if registry.manifest(tag) is None and (image := registry.manifest(digest)):
-            try:
-                registry.set_tag(tag, image)
-            except TagRefused as error:
-                raise TagRefused(f"the registry rejected tag {tag}: {error}; allow pushing `nyl-*` tags") from None
+            _create_tag(tag, image, registry)
+
+
+def _create_tag(tag: str, manifest: ImageManifest, registry: Registry) -> None:
+    try:
+        registry.set_tag(tag, manifest)
+    except TagRefused as error:
+        raise TagRefused(f"the registry rejected tag {tag}: {error}; allow pushing `nyl-*` tags") from None
 
 
 def _protect_previous(manifest: ImageManifest, registry: Registry, context: ExecutionContext) -> None:
@@ -262,6 +307,31 @@ def _protect_previous(manifest: ImageManifest, registry: Registry, context: Exec
             f"The previous image {registry.repository.name}@{manifest.digest} has no permanent tag: {error}.",
             "if the image is still deployed, tag it before the registry's next garbage collection",
         )
+
+
+def _set_key_tags(
+    unit: ResolvedUnit,
+    manifest: ImageManifest,
+    stored: _StoredImages,
+    registry: Registry,
+    context: ExecutionContext,
+    *,
+    is_reused: bool,
+) -> None:
+    """Set the tags by which later executions find the image. A first build was already pushed with the unit's own."""
+    own_tag = key_tag(context.execution_key)
+    if stored.existing and stored.existing != manifest:
+        _move_key_tag(own_tag, manifest, registry, context)
+    elif is_reused and not stored.existing:
+        _create_tag(own_tag, manifest, registry)
+    shared_tag = shared_key_tag(unit, context)
+    if shared_tag is None or stored.shared == manifest:
+        return
+    # Another environment may have set the tag during the build.
+    if registry.manifest(shared_tag) is None:
+        _create_tag(shared_tag, manifest, registry)
+    elif stored.shared and not is_reused:
+        _move_key_tag(shared_tag, manifest, registry, context)
 
 
 def _move_key_tag(tag: str, manifest: ImageManifest, registry: Registry, context: ExecutionContext) -> None:
@@ -339,7 +409,13 @@ def _diagnose(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncer
 
 
 def _set_tag(
-    tag: str, manifest: ImageManifest, own_digests: set[str], unit: ResolvedUnit, registry: Registry, stop: StopRequest
+    tag: str,
+    manifest: ImageManifest,
+    own_digests: set[str],
+    unit: ResolvedUnit,
+    receipt: ReceiptFacts,
+    registry: Registry,
+    stop: StopRequest,
 ) -> None:
     spec = image_spec(unit.spec)
     current = registry.manifest(tag)
@@ -347,7 +423,7 @@ def _set_tag(
     match tag_action(manifest.digest, target, own_digests, move=spec.move_tags):
         case TagAction.KEEP:
             return
-        case TagAction.REFUSE:
+        case TagAction.REFUSE if target and not _was_moved_by_nyl(tag, target, receipt, registry):
             raise _TagConflict(
                 f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
                 "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
@@ -364,6 +440,14 @@ def _set_tag(
             f"the registry rejected setting tag {tag} of {spec.repository} to {manifest.digest}: {error}; use unique "
             "tags in `spec.tags`, or allow mutable tags in the registry"
         ) from None
+
+
+def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
+    """Return whether a tag that the unit set points to an image that nyl built, as after another environment's run."""
+    artifact = receipt.artifacts.get(ARTIFACT, {})
+    if artifact.get("repository") != registry.repository.name or tag not in artifact.get("tags", ()):
+        return False
+    return registry.manifest(digest_tag(target)) is not None
 
 
 def _artifact(

@@ -75,7 +75,8 @@ SCHEMA: Mapping[str, Any] = {
             "type": "object",
             "propertyNames": {"pattern": f"^[A-Za-z_][A-Za-z0-9_]*{_END}"},
             "description": "Values for the Dockerfile's `ARG` instructions. Non-string values are passed as JSON. "
-            "`SOURCE_DATE_EPOCH` sets the date of the image and its files, which is otherwise the source commit's.",
+            "`SOURCE_DATE_EPOCH` sets the date of the image and its files. `NYL_BUILD_COMMIT` defaults to the build "
+            "context's commit.",
         },
         "buildSecrets": {
             "type": "object",
@@ -95,8 +96,9 @@ SCHEMA: Mapping[str, Any] = {
         },
         "moveTags": {
             "type": "boolean",
-            "description": "Whether to move a tag that points to an image other than this unit's. Otherwise, such a "
-            "tag fails the unit. Default: false.",
+            "description": "Whether to move a tag regardless of the image that it points to. Otherwise, the unit moves "
+            "a tag from its own image, or from another image that nyl built if the unit's last artifact lists the tag. "
+            "Any other existing tag fails the unit. Default: false.",
         },
         "builder": {
             "description": "Settings for the image builder.",
@@ -149,7 +151,7 @@ SCHEMA: Mapping[str, Any] = {
 }
 CONTEXT = "/context"
 _CONTEXTS = "/contexts"
-_IGNORE_FILES = (".containerignore", ".dockerignore")
+IGNORE_FILES = (".containerignore", ".dockerignore")
 
 
 class ImageRepository(Struct, frozen=True):
@@ -216,10 +218,10 @@ class ImageSpec(Struct, frozen=True):
 
     def sources(self) -> Iterator[tuple[SourceField, tuple[str, ...]]]:
         """Yield each build context with its ignore files in order of precedence."""
-        per_dockerfile = tuple(f"{self.dockerfile}{name}" for name in _IGNORE_FILES)
-        yield self.context, tuple(posixpath.join(self.context.path, name) for name in (*per_dockerfile, *_IGNORE_FILES))
+        per_dockerfile = tuple(f"{self.dockerfile}{name}" for name in IGNORE_FILES)
+        yield self.context, tuple(posixpath.join(self.context.path, name) for name in (*per_dockerfile, *IGNORE_FILES))
         for source in self.contexts.values():
-            yield source, tuple(posixpath.join(source.path, name) for name in _IGNORE_FILES)
+            yield source, tuple(posixpath.join(source.path, name) for name in IGNORE_FILES)
 
     @property
     def inputs(self) -> Inputs:

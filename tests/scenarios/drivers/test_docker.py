@@ -24,7 +24,9 @@ UID = 4321
 """A uid without an account in the image."""
 DOCKERFILE = """
 FROM {base} AS build
-ARG GREETING
+ARG GREETING NYL_BUILD_COMMIT
+COPY log /log
+RUN test -n "$NYL_BUILD_COMMIT" && rmdir /log
 RUN --mount=type=secret,id=token tee /token < /run/secrets/token && echo "$GREETING" > /greeting
 FROM scratch AS runtime
 COPY --from=build /greeting /token /
@@ -90,8 +92,8 @@ def test_image_is_rebuilt_only_when_a_file_changes(engine: DockerEngine, base: s
     world.environ |= engine.environ | secrets
     world.environment().write("nyl.toml", '[secrets]\nprovider = "env"\n')
     world.write("web/Dockerfile", DOCKERFILE.format(base=base)).write("web/main", "one")
-    world.write("web/kept.md", "kept").write("web/notes.md", "ignored")
-    world.write("web/.containerignore", "notes.md\n").write("web/.dockerignore", "*.md\n")
+    world.write("web/kept.md", "kept").write("web/notes.md", "ignored").write("web/log/.gitkeep", "")
+    world.write("web/.containerignore", "notes.md\nlog/*\n").write("web/.dockerignore", "*.md\n")
 
     def build() -> dict[str, bytes]:
         result = world.reconcile()

@@ -40,6 +40,7 @@ class ImageBench:
     context: UnitContext | None = None
     """That of the last execution or verification."""
     seconds: float = 60
+    environment: str = "dev"
 
     def __post_init__(self) -> None:
         self.write("Dockerfile", "FROM scratch\nCOPY . /\n")
@@ -115,11 +116,12 @@ class ImageBench:
             secrets=self.secrets,
             sink=self.lines.append,
             grace=0.4,
+            key_with=lambda fields: digest({**spec, **fields}),
         )
 
     def resolved(self, spec: Mapping[str, Any]) -> ResolvedUnit:
-        """The unit dev/web."""
-        return ResolvedUnit("dev", "web", "OciImage", spec, {}, timedelta(seconds=self.seconds))
+        """The unit `web`."""
+        return ResolvedUnit(self.environment, "web", "OciImage", spec, {}, timedelta(seconds=self.seconds))
 
 
 @contextmanager

@@ -36,15 +36,17 @@ def test_options(image: ImageBench, fields: Mapping[str, Any], options: str) -> 
             "--progress plain --provenance=false --sbom=false "
             f"--file {directory}/image/build/Dockerfile --metadata-file {directory}/metadata.json "
         )
-        end = f" --output type=image,name={made.reference},push=true,unpack=false,rewrite-timestamp=true"
+        end = f" --output type=image,name={made.reference},push=true,unpack=false"
         assert text.startswith(start)
         assert text.endswith(end)
         reported = text.removeprefix(start).removesuffix(end).replace(f"{directory}/image", "STAGED")
-        assert reported.replace(" --build-arg SOURCE_DATE_EPOCH=0", "", 1) == options
+        assert reported == options
 
 
-def test_buildx_receives_the_date_as_a_variable(image: ImageBench) -> None:
+def test_buildx_receives_only_a_requested_date_as_a_variable(image: ImageBench) -> None:
     directory = with_stub(image, "exit 1")
+    image.failed(**BUILDX)
+    assert "SOURCE_DATE_EPOCH" not in (directory / "environment").read_text()
     image.failed(buildArgs={"SOURCE_DATE_EPOCH": 7}, **BUILDX)
     assert "SOURCE_DATE_EPOCH=7\n" in (directory / "environment").read_text()
 

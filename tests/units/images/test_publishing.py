@@ -1,15 +1,18 @@
 """The driver against a real registry, with buildah."""
 
+import uuid
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Verified
 from tests.support.servers.image_registry import ImageRegistry, collect_garbage, started
 from tests.support.servers.registry_front import RegistryFront
-from tests.units.images.bench import ImageBench, receipt
+from tests.units.images.bench import NO_RECEIPT, ImageBench, receipt
 
 pytestmark = pytest.mark.tools
 
@@ -46,6 +49,18 @@ def test_several_platforms_become_one_index_which_is_not_pushed_again(
     front.seen.clear()
     assert image.executed(platforms=platforms) == published
     assert front.pushes() == []
+
+
+def test_environments_with_a_tag_each_share_a_build_and_roll_back_to_their_own_image(image: ImageBench) -> None:
+    def release(environment: str, former: ReceiptFacts = NO_RECEIPT) -> dict[str, Any]:
+        image.environment = environment
+        return image.write("random", uuid.uuid4().hex).executed(former, tags=[environment])
+
+    first = release("dev")
+    assert release("prod")["digest"] == first["digest"]
+    reapplied = release("dev", receipt(first))
+    assert release("prod")["digest"] == first["digest"]
+    assert release("staging")["digest"] == reapplied["digest"] != first["digest"]
 
 
 def test_recorded_images_survive_garbage_collection(tmp_path: Path) -> None:

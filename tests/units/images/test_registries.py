@@ -231,6 +231,19 @@ def test_another_writers_tag_stays_unless_it_may_be_moved(front: RegistryFront, 
     assert front.behind.digest(image.name, "latest") == ours["digest"]
 
 
+def test_a_shared_tag_moves_if_the_unit_had_it_and_nyl_built_its_image(front: RegistryFront, image_at: At) -> None:
+    image = image_at(front.host)
+    prod = pushed(image, front, "v2", tags=["latest"])
+    pushed(image, front, "v3 in dev", receipt(prod), tags=["latest"])
+    pushes(image, front.behind.put(image.name, "v1"))
+    for other in ({"tags": []}, {"repository": "example.com/other"}):
+        assert "was not moved" in image.failed(receipt(prod | other), tags=["latest"], **BUILDX).message
+    rollback = pushed(image, front, "v1", receipt(prod), tags=["latest"])
+    assert front.behind.digest(image.name, "latest") == rollback["digest"]
+    front.behind.retag(image.name, "latest", front.behind.put(image.name, "another tool's"))
+    assert "was not moved" in image.failed(receipt(rollback), tags=["latest"], **BUILDX).message
+
+
 def test_tags_are_set_in_their_order(front: RegistryFront, image_at: At) -> None:
     image = image_at(front.host)
     digest = pushed(image, front, tags=["b", "a"])["digest"]

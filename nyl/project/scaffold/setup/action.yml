@@ -48,6 +48,9 @@ runs:
     #   with:
     #     version: v3.19.0
 
+    # - uses: docker/setup-buildx-action@4d04d5d9486b7bd6fa91e7baf45bbb4f8b9deedd # v4.0.0
+    #   if: inputs.access == 'write' # for images with `cache.to` or several platforms
+
     # Install the programs that your policies run, such as Conftest, here: before the login, which fails for forks.
 
     # OIDC example for AWS, with one read role, a write role for each environment, and one for all previews:
