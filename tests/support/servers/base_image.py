@@ -1,4 +1,4 @@
-"""A substitute for the official Python image, made of this machine's Debian packages, so that no registry is needed."""
+"""Substitutes for public base images, made of this machine's Debian packages, so that no registry is needed."""
 
 import io
 import re
@@ -54,6 +54,19 @@ def import_base_image(engine: DockerEngine, name: str) -> None:
     # Compiling the modules that no test imports would be a large part of a build.
     engine.docker("import", "--change", "ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin PIP_COMPILE=0", file, name)
     file.unlink()
+
+
+def push_shell_image(engine: DockerEngine, name: str) -> None:
+    """Push a small image with `sh`, `head` and `sleep`."""
+    programs = ("/bin/sh", "/bin/head", "/bin/sleep")
+    linked = subprocess.run(["ldd", *programs], check=True, capture_output=True, text=True).stdout
+    file = engine.directory / "shell.tar"
+    with tarfile.open(file, "w", dereference=True) as archive:
+        for path in sorted({*programs, *re.findall(r"(/\S+) \(", linked)}):
+            archive.add(path)
+    engine.docker("import", file, name)
+    engine.docker("push", name)
+    engine.docker("rmi", name)
 
 
 def _installed_packages() -> set[str]:

@@ -11,8 +11,16 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.support.environment import SYSTEM_PATH
+from tests.support.servers.current_docker import current_docker_programs
 from tests.support.tools import docker_programs, missing
 
+STORE = os.environ.get("NYL_TEST_DOCKER_STORE")
+"""The image store that `scripts/soak images` selects."""
+_STORE_OPTIONS = {
+    None: "",
+    "classic": "--feature=containerd-snapshotter=false",
+    "containerd": "--feature=containerd-snapshotter=true",
+}
 # The kernel ends all processes and mounts in these namespaces when the script exits. The script exits when its standard
 # input closes, so the engine does not outlive a killed test.
 _NAMESPACES = ("unshare", "--mount", "--pid", "--fork", "--mount-proc", "tini-static", "--")
@@ -22,7 +30,7 @@ for directory in /etc/docker /opt/containerd /run/containerd /run/docker /run/ru
 done
 dockerd --host "$DOCKER_HOST" --data-root "$PWD/data" --pidfile "$PWD/pid" \
   --cgroup-parent "/$1" --exec-opt native.cgroupdriver=cgroupfs \
-  --bridge none --iptables=false --ip-forward=false --ip-masq=false &
+  --bridge none --iptables=false --ip6tables=false --ip-forward=false --ip-masq=false $2 &
 read -r _
 """
 _CLIENT = """#!/bin/sh
@@ -37,12 +45,13 @@ class DockerEngine:
     """A running engine. Builds use the host's network, and containers have none."""
 
     directory: Path
+    programs: Path
 
     @property
     def environ(self) -> dict[str, str]:
         """The variables that select this engine, its client and the buildx plugin."""
         return {
-            "PATH": f"{self.directory}/bin:{docker_programs()}:{SYSTEM_PATH}",
+            "PATH": f"{self.directory}/bin:{self.programs}:{SYSTEM_PATH}",
             "DOCKER_HOST": f"unix://{self.directory}/socket",
             "DOCKER_CONFIG": str(self.directory),
         }
@@ -55,8 +64,9 @@ class DockerEngine:
 
 
 @contextmanager
-def docker_engine() -> Iterator[DockerEngine]:
-    programs = docker_programs()
+def docker_engine(store: str | None = STORE) -> Iterator[DockerEngine]:
+    """Start the distribution's engine, or a current one with the `classic` or `containerd` image store."""
+    programs = current_docker_programs() if store else docker_programs()
     if os.geteuid() != 0:
         missing("The Docker engine needs root")
     cgroup = f"nyl-test-{secrets.token_hex(4)}"
@@ -68,10 +78,10 @@ def docker_engine() -> Iterator[DockerEngine]:
         client.parent.mkdir()
         client.write_text(_CLIENT.format(programs=programs))
         client.chmod(0o755)
-        engine = DockerEngine(directory)
+        engine = DockerEngine(directory, programs)
         stack.callback(_remove_cgroup, cgroup)
         log = stack.enter_context((directory / "log").open("wb"))
-        command = [*_NAMESPACES, "sh", "-ec", _SCRIPT, "sh", cgroup]
+        command = [*_NAMESPACES, "sh", "-ec", _SCRIPT, "sh", cgroup, _STORE_OPTIONS[store]]
         process = stack.enter_context(
             subprocess.Popen(command, cwd=directory, env=engine.environ, stdin=subprocess.PIPE, stdout=log, stderr=log)
         )
