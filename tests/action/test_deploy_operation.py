@@ -71,6 +71,7 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
     assert follow(github, comment, "To roll back"), github.log
 
     assert (live(world), github.gates) == ("v1", ["production"])
+    assert "select `plan-only` in the last step" in comment
     assert "The rollback pauses automatic deployments" in comment
     assert "production was rolled back from" in summary(github)
     release(world, "v2").commit(push=False)

@@ -2,16 +2,17 @@
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import REASON, CommandLine, Sentence, command
+from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
 
 PROMOTE = command("promote", path="release", revision="abc", allow_rejected=True, reason=REASON)
 
 
-def hint(line: CommandLine, workflow: str, inputs: str, branch: str = "main") -> str:
+def hint(line: CommandLine | Phrase, workflow: str, inputs: str, branch: str = "main") -> str:
     context = MarkdownContext(
         full_report="https://example.com/run",
         workflows={workflow: f"https://example.com/{workflow}.yml"},
@@ -56,3 +57,8 @@ def test_a_workflow_is_started_from_the_release_branch() -> None:
     assert hint(line, "nyl-reconcile", "", branch="release") == expected
     assert hint(replace(line, branch="release"), "nyl-reconcile", "") == expected
     assert hint(line, "nyl-reconcile", "") == "the `nyl-reconcile` workflow"
+
+
+def test_a_rollback_mentions_plan_only_if_its_workflow_has_it() -> None:
+    assert "select `plan-only`" in hint(REVIEW_SCRIPTS, "nyl-promote", "path plan-only")
+    assert hint(REVIEW_SCRIPTS, "nyl-promote", "path").startswith("cancel the run")

@@ -104,3 +104,12 @@ def test_a_preview_with_an_assumed_input_names_it_instead_of_promising_no_change
     for text in (comment_text(report, CONTEXT), report_text(report)):
         assert all(part in text for part in ("spec.variables.image", "may make other changes"))
         assert not any(part in text for part in ("no changes", "no resource changes"))
+
+
+@pytest.mark.parametrize("awaits_promotion", [False, True])
+def test_a_comment_approves_nothing_in_a_promoted_environment(awaits_promotion: bool) -> None:
+    unit = UnitReport("db", "OpenTofu", Action.EXECUTE, resources=(ResourceChange("disk.a", ResourceAction.DELETE),))
+    section = EnvironmentReport("prod", (unit,), awaits_promotion=awaits_promotion)
+    comment = comment_text(Report(ReportKind.PLAN, (section,)), MarkdownContext(head="abc"))
+    assert (read_shown(comment) is None) is awaits_promotion
+    assert ("Merging deploys and approves nothing in `prod`" in comment) is awaits_promotion

@@ -301,7 +301,9 @@ def test_plan_and_reconcile_list_the_units_that_lose_a_hotfix(world, environment
     hotfix = world.write("page.txt", "fixed").unit("patch").commit(branch="hotfix")
     world.git("switch", "-q", "main")
     world.reconcile("-e", environment, "--source", hotfix)
-    for result in (world.plan("-e", environment), world.reconcile("-e", environment)):
+    chosen = world.plan("-e", environment, "--source", "main", "--report", f"markdown:{world.tmp}/plan.md")
+    assert (world.tmp / "plan.md").read_text().split("> [!CAUTION]")[1].startswith("\n> - **NYL-SOURCE-OVERRIDE-ENDED")
+    for result in (chosen, world.plan("-e", environment), world.reconcile("-e", environment)):
         (warning,) = (each for each in result.diagnostics if each["code"] == "NYL-SOURCE-OVERRIDE-ENDED")
         assert warning["message"].endswith("These units go back: docs, patch (leaves).")
     assert not world.plan("-e", environment).codes

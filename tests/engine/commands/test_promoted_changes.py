@@ -1,0 +1,68 @@
+"""A pull request plans or names only its own changes to a promoted environment."""
+
+import pytest
+
+from nyl.core.clock import SystemClock
+from nyl.core.codes import Code
+from nyl.core.exits import Exit
+from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
+from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
+from nyl.engine.model.results import Report
+from nyl.engine.prepare.workspace import Workspace
+from tests.support.worlds import pipeline
+from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.world import World
+
+STAGING = {"in": "staging"}
+
+
+def propose(world: World, *environments: str) -> Report:
+    """Plan the working tree as a pull request, and discard it."""
+    base = world.git("rev-parse", "HEAD")
+    source = SourceChoice(proposal=Proposal(world.commit(push=False), "main"))
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda event: None)
+    request = PlanRequest(Selection(environments), source=source, base_commit=base, preview=True)
+    report = compare_with_base(workspace, plan_pull_request(workspace, request, "main"), base)
+    world.git("reset", "--hard", base)
+    return report
+
+
+def planned(world: World) -> set[str]:
+    [section] = propose(world, "staging").environments
+    assert section.exit is not Exit.ERROR
+    assert not any(row.on_base for row in section.units)
+    assert {each.code for each in section.diagnostics} <= {Code.PLAN_UNITS_LEAVING}
+    return {row.unit for row in section.units}
+
+
+@pytest.mark.slow
+def test_the_work_of_earlier_merges_is_not_planned(world: World) -> None:
+    pipeline.declare_path(pipeline.settled(world), planPullRequests=True)
+    world.unit("db", labels=STAGING, writes={"host": "one"}).write("page", "one")
+    world.unit("web", labels=STAGING, values={"host": from_unit("db", "host")}, fingerprint=["cat", "page"]).commit()
+    assert planned(world.write("README.md", "")) == set()
+    world.reconcile()
+    pipeline.promote(world)
+    world.reconcile("-e", "staging")
+    world.unit("db", labels=STAGING, writes={"host": "two"}).write("page", "two").commit()
+
+    assert planned(world.write("README.md", "")) == set()
+    assert planned(world.write("page", "three")) == {"web"}
+    assert planned(world.unit("db", labels=STAGING, writes={"host": "three"})) == {"db", "web"}
+    assert planned(world.remove("units/deploy.yaml")) == {"deploy"}
+    pipeline.declare_path(world, planPullRequests=True, values=pipeline.IMAGE | {"new": pipeline.IMAGE["image"]})
+    assert planned(world.unit("job", labels=STAGING, values={"new": {"fromPromotion": {"value": "new"}}})) == {"job"}
+
+
+@pytest.mark.parametrize(("path", "warns"), [({}, True), ({"planPullRequests": False}, False)])
+def test_a_unit_that_changes_only_in_an_unplanned_environment_is_named(world: World, path: dict, warns: bool) -> None:
+    promoted = {"fromPromotion": {"path": pipeline.PATH}}
+    pipeline.declare_path(world, values={}, **path).environment(values={"size": "small"})
+    world.environment("staging", source=promoted, values={"size": "large"})
+    world.unit("db", arguments=["{{ values.size }}"]).unit("app").initialise()
+
+    world.environment("staging", source=promoted, values={"size": "micro"}).unit("app", script="true")
+    report = propose(world, "dev")
+
+    assert report.exit is Exit.OK
+    assert any("changes `db` in staging" in each.message for each in report.diagnostics) is warns
