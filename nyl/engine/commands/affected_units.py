@@ -62,7 +62,7 @@ def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection
         base = remote.tips(ref).get(ref)
         if base and remote.has_commit(base) and new.name in workspace.project_at(base).environments:
             old = prepare_proposal(workspace, invocation.sources, new.name, base)
-            return _changed_declarations(old, new)
+            return changed_declarations(old, new)
     return new.order
 
 
@@ -136,7 +136,7 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
     """Return the units whose plan or policy results may differ from those at `base`."""
     with suppress(NylError):
         if old := _base_version(invocation, new, base):
-            changed = _changed_declarations(old, new)
+            changed = changed_declarations(old, new)
             changed |= units_with_changed_secrets(invocation.workspace, new, base)
             changed |= _units_with_changed_policies(invocation, new)
             others = [name for name in new.order if name not in changed]
@@ -159,7 +159,8 @@ def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -
     return prepare_proposal(workspace, invocation.sources, new.name, base)
 
 
-def _changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
+def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
+    """Return the units of `new` that are added, or whose spec, labels or files differ."""
     return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
 
 

@@ -13,7 +13,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.base_branch import fingerprint_of, prepare_proposal, unit_inputs, units_with_changed_secrets
+from nyl.engine.commands.affected_units import changed_declarations
+from nyl.engine.commands.base_branch import fingerprint_of, prepare_proposal, units_with_changed_secrets
 from nyl.engine.model.results import Report
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
@@ -40,6 +41,7 @@ class UnitChanges:
         self._base = base
         self._commit = commit
         self._versions = cache(self._find_versions)
+        self._edited = cache(self._find_edited)
         self._fingerprint_differs = cache(self._compare_fingerprints)
 
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
@@ -71,23 +73,20 @@ class UnitChanges:
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
         """Return the units that change in an environment, but in none of the `others`. Raises NylError."""
         _, new = self._versions(environment)
-        edited = self._edited(environment)
-        # A fingerprint command may need the environment's credentials.
-        rendered = {
-            name for name in new.order if new.has_fingerprint(name) and not new.contents[name].inputs.fingerprint
-        }
-        names = edited | rendered
-        for other in others:
-            if names:
-                names -= self._edited(other)
-        changed = [name for name in sorted(names) if name in edited or self._fingerprint_differs(environment, name)]
-        rendered_elsewhere = {
-            name
-            for name in rendered.intersection(changed)
-            for other in others
-            if self._fingerprint_differs(other, name)
-        }
-        return [name for name in changed if name not in rendered_elsewhere]
+        changed = []
+        for name in sorted(self._edited(environment).union(new.units)):
+            if self._is_changed(environment, name) and not any(self._is_changed(other, name) for other in others):
+                changed.append(name)
+        return changed
+
+    def _is_changed(self, environment: str, name: str) -> bool:
+        """Compare a unit without its fingerprint command, which may need the environment's credentials."""
+        if name in self._edited(environment):
+            return True
+        _, new = self._versions(environment)
+        if name not in new.units or new.contents[name].inputs.fingerprint:
+            return False
+        return bool(self._fingerprint_differs(environment, name))
 
     def _find_versions(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
         """Return an environment at the base, unless it is new, and in the pull request."""
@@ -98,22 +97,18 @@ class UnitChanges:
             return None, new
         return prepare_proposal(workspace, sources, name, self._base), new
 
-    def _edited(self, environment: str) -> set[str]:
+    def _find_edited(self, environment: str) -> set[str]:
         """Return the units that are added or removed, or have other files or another spec."""
         old, new = self._versions(environment)
         if old is None:
             return set(new.units)
-        edited = old.units.keys() ^ new.units.keys()
-        for name in old.units.keys() & new.units.keys():
-            has_same_spec = old.units[name].rendered.spec == new.units[name].rendered.spec
-            if not has_same_spec or unit_inputs(old, name) != unit_inputs(new, name):
-                edited.add(name)
-        return edited
+        removed = old.units.keys() - new.units.keys()
+        return changed_declarations(old, new) | removed
 
     def _compare_fingerprints(self, environment: str, name: str) -> bool | None:
         """Return whether an unedited unit's fingerprint or rendered manifests differ, or None if that is unknown."""
         old, new = self._versions(environment)
-        if old is None or name not in new.units or not new.has_fingerprint(name):
+        if old is None or not new.has_fingerprint(name):
             return False
         unit = new.units[name]
         values: Mapping[str, Any] | None = {}

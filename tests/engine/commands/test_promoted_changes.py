@@ -65,4 +65,5 @@ def test_a_unit_that_changes_only_in_an_unplanned_environment_is_named(world: Wo
     report = propose(world, "dev")
 
     assert report.exit is Exit.OK
-    assert any("changes `db` in staging" in each.message for each in report.diagnostics) is warns
+    assert [each.code for each in report.diagnostics] == [Code.PROMOTION_UNPLANNED] * warns
+    assert all("changes `db` in staging" in each.message for each in report.diagnostics)
