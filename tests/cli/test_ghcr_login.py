@@ -40,12 +40,14 @@ def test_only_an_image_that_needs_the_jobs_token_gets_it(world, spec, expected):
     declare(world.environment(values={"registry": "ghcr.io"}), **spec).nyl(*INIT)
 
     assert (logs_in(world), can_push(world)) == (expected, expected)
+    assert "# - uses: docker/setup-buildx-action@" in (world.root / SETUP_ACTION).read_text()
     assert world.report("update", "github", "--check").json["diagnostics"] == []
 
 
 @pytest.mark.slow
 def test_the_fix_for_an_image_that_is_added_later_enables_its_push(world):
     world.environment().nyl(*INIT)
+    assert "buildx" not in (world.root / SETUP_ACTION).read_text()
     [warning] = declare(world).report("validate").json["diagnostics"]
     step, command = warning["fix"].split("`")[1::2]
 
