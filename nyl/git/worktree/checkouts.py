@@ -48,6 +48,9 @@ _watch_counts: dict[int, int] = {}
 _SCANNING = threading.Lock()
 """Slots are reset concurrently. Serialising their scans limits peak memory."""
 
+_MAX_PATHSPECS = 1000
+"""`git checkout` compares every pathspec with every file, which takes seconds for 10,000 of each."""
+
 _Target = tuple[str, tuple[str, ...] | None]
 
 
@@ -261,6 +264,9 @@ class CheckoutSlot:
         fetch_files(self._objects_from, commit, paths)
         if paths is None:
             result = self._git("read-tree", "-u", "--reset", f"{commit}^{{tree}}")
+        elif len(paths) > _MAX_PATHSPECS and (entries := self._tree_entries(commit, set(paths))):
+            self._checked("", "update-index", "-z", "--index-info", stdin=entries)
+            result = self._git("checkout-index", "--all", "--force", "--index")
         elif paths:
             listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
             options = ("--force", "--quiet", "--pathspec-from-file=-", "--pathspec-file-nul")
@@ -275,6 +281,16 @@ class CheckoutSlot:
             fetch_files(repository, submodule.commit)
             lay_bare(self._git_dir_of(submodule.path), repository.object_format, repository.common_dir / "objects")
             self._checked(submodule.path, "read-tree", "-u", "--reset", f"{submodule.commit}^{{tree}}")
+
+    def _tree_entries(self, commit: str, paths: set[str]) -> bytes | None:
+        """Return the `ls-tree` records of the files in `paths`, or None if the commit or a path is missing."""
+        listing = self._git("ls-tree", "-r", "-t", "-z", "--full-tree", commit)
+        records = {os.fsdecode(record.partition(b"\t")[2]): record for record in listing.stdout.split(b"\0")[:-1]}
+        if listing.code != 0 or not paths <= records.keys():
+            return None
+        files = {path: record for path, record in records.items() if not record.startswith(b"040000 ")}
+        directories = tuple(f"{path}/" for path in paths - files.keys())
+        return b"".join(files[path] + b"\0" for path in files if path in paths or path.startswith(directories))
 
     def _write_filtered(self) -> None:
         """Write the available filtered files. Hide all of them from `git status`, so that it does not open them."""

@@ -11,6 +11,7 @@ import posixpath
 import re
 import secrets
 import shutil
+import stat
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -354,7 +355,7 @@ def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool], commi
     # too coarse to distinguish the contexts of units that run in parallel.
     now = time.time_ns()
     for path in files:
-        _copy_file(source / path, target / path, now)
+        _stage_file(f"{source}/{path}", f"{target}/{path}", now)
 
 
 def _list_files(directory: Path, prefix: str = "") -> Iterator[str]:
@@ -366,13 +367,25 @@ def _list_files(directory: Path, prefix: str = "") -> Iterator[str]:
             yield prefix + entry.name
 
 
-def _copy_file(file: Path, target: Path, time_ns: int) -> None:
-    if file.is_symlink():
-        target.symlink_to(file.readlink())
+def _stage_file(file: str, target: str, time_ns: int) -> None:
+    """Link a file if it has the right mode, or else copy it. Creating `Path` objects would take longer than linking."""
+    current = os.lstat(file).st_mode
+    if stat.S_ISLNK(current):
+        Path(target).symlink_to(Path(file).readlink())
         return
-    shutil.copyfile(file, target)
-    target.chmod(0o755 if os.access(file, os.X_OK) else 0o644)
+    mode = 0o755 if current & stat.S_IXUSR else 0o644
+    if stat.S_IMODE(current) != mode or not _try_link(file, target):
+        shutil.copyfile(file, target)
+        Path(target).chmod(mode)
     os.utime(target, ns=(time_ns, time_ns))
+
+
+def _try_link(file: str, target: str) -> bool:
+    try:
+        os.link(file, target)
+    except OSError:
+        return False
+    return True
 
 
 def _stage_dockerfile(file: Path, spec: ImageSpec, directory: Path) -> Path:

@@ -242,6 +242,13 @@ def test_another_commit_costs_one_process_and_undoes_changes(checkouts: Checkout
     assert checkouts.is_fresh()
 
 
+@pytest.fixture(params=["few paths", "many paths"])
+def any_number_of_paths(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "many paths":
+        monkeypatch.setattr(module, "_MAX_PATHSPECS", 0)
+
+
+@pytest.mark.usefixtures("any_number_of_paths")
 def test_a_restricted_checkout_holds_only_its_paths(checkouts: Checkouts) -> None:
     tree = checkouts.slot.reset(checkouts.old, ("a/b", "run.sh"))
     assert sorted(_picture(tree)) == ["a", "a/b", "a/b/two", "run.sh"]
@@ -253,6 +260,7 @@ def test_a_restricted_checkout_holds_only_its_paths(checkouts: Checkouts) -> Non
 
 
 @pytest.mark.parametrize("paths", [("*",), (":(top)a",), ("nothing",), ("a/b", "a/c")])
+@pytest.mark.usefixtures("any_number_of_paths")
 def test_paths_are_literal_and_must_exist(checkouts: Checkouts, paths: tuple[str, ...]) -> None:
     with pytest.raises(NylError) as caught:
         checkouts.slot.reset(checkouts.old, paths)
