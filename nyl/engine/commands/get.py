@@ -26,7 +26,6 @@ from nyl.engine.promotion.states import SettledStates
 from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.rules.attestations import attestations_data, unit_attestation_reports
 from nyl.engine.rules.drift import health_of
-from nyl.engine.rules.pauses import AFTER_PAUSE
 from nyl.engine.run.survey import survey_environment
 from nyl.project.resources import PREVIEW_REFS, Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit, UnitAddress
@@ -442,7 +441,9 @@ def _value(
     if isinstance(production, ProducerReceipt):
         return production.value(reference)
     stale = _last_production(unit, observed, read) if allow_stale else None
-    update = AFTER_PAUSE if snapshot.pause else Sentence("run ", command("reconcile", environment))
+    update = Sentence("run ", command("reconcile", environment))
+    if snapshot.pause:
+        update = Sentence(f"{environment} was rolled back, so its values are stale until you deploy a fix or a revert")
     if stale is None:
         raise _unresolved(environment, reference, production, update)
     workspace.listener(
