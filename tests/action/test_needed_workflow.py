@@ -69,6 +69,7 @@ def test_validation_fails_until_the_workflows_follow_the_setting(promoting: Worl
 
     def problem() -> str:
         [error] = world.report("validate", exits=1).diagnostics
+        assert error["code"] == "NYL-WORKFLOW-NEEDS"
         return error["message"]
 
     world.write(FILE, CI)
