@@ -128,6 +128,7 @@ class _CallCheck:
         for scope in (workflow, *jobs):
             self._check_cancellation(scope)
         for job in jobs:
+            self._check_dependencies(job, workflow)
             self._check_nested_call(job, workflow)
         if caller is None:
             self._check_explicit_permissions(workflow)
@@ -176,6 +177,8 @@ class _CallCheck:
         others = [event for event in _names(_at(workflow, "on")) if event not in _CALLING_EVENTS] or ["pull_request"]
         replacement = " && ".join(f"github.event_name != '{event}'" for event in others)
         for key, value in _entries(mapping):
+            if _text(key) == "cancel-in-progress":  # this replacement would cancel deployments
+                continue
             expressions = [_text(value)] if _text(key) == "if" else _EXPRESSION.findall(_text(value))
             for test in (test for expression in expressions for test in _push_only_tests(expression)):
                 message = f"`{test}` is false in an approval, which could then skip a job that failed after the merge."
@@ -186,12 +189,19 @@ class _CallCheck:
 
     def _check_cancellation(self, scope: Node) -> None:
         concurrency = _at(scope, "concurrency")
-        if _is_true(_at(concurrency, "cancel-in-progress")):
+        if _is_true_in_a_deployment(_at(concurrency, "cancel-in-progress")):
             self._add(
                 _key_line(concurrency, "cancel-in-progress"),
-                "With `cancel-in-progress: true`, a merge could cancel a running deployment.",
+                "With this `cancel-in-progress`, a merge or an approval could cancel a running deployment.",
                 "write `cancel-in-progress: ${{ github.event_name == 'pull_request' }}`",
             )
+
+    def _check_dependencies(self, job: Node, workflow: Node) -> None:
+        known = _names(_at(workflow, "jobs"))
+        for name in _names(_at(job, "needs")):
+            if name.lower() not in map(str.lower, known):
+                fix = f"remove it, or correct it: {suggest(name, known, 'job')}"
+                self._add(_key_line(job, "needs"), f"`needs` refers to the unknown job {name}.", fix)
 
     def _check_nested_call(self, job: Node, workflow: Node) -> None:
         uses = _text(_at(job, "uses"))
@@ -250,6 +260,16 @@ def _push_only_tests(expression: str) -> list[str]:
     if any(_passes(test, "workflow_dispatch") and not _passes(test, "push") for test in tests):
         return []
     return [test for test in tests if _passes(test, "push") and not _passes(test, "workflow_dispatch")]
+
+
+def _is_true_in_a_deployment(value: Node | None) -> bool:
+    """Return whether a value is `true`, or the event of a merge or an approval suffices to make it true."""
+    for alternative in _text(value).strip("${} \n").split("||"):
+        terms = [term.strip() for term in alternative.split("&&")]
+        for event in ("push", "workflow_dispatch"):
+            if all(_EVENT_TEST.fullmatch(term) and _passes(term, event) for term in terms):
+                return True
+    return _is_true(value)
 
 
 def _passes(test: str, event: str) -> bool:

@@ -52,6 +52,9 @@ def test_all_edits_are_listed_with_their_lines(text: str) -> None:
         ("""if: contains(fromJSON('["push"]'), github.event_name)""", "add `workflow_dispatch`"),
         ("""steps: [{with: {push: "${{ github.event_name == 'push' }}"}}]""", "replace"),
         ("concurrency: {group: a, cancel-in-progress: True}", "write `cancel"),
+        ("""concurrency: {cancel-in-progress: "${{ github.event_name == 'push' }}"}""", "write `cancel"),
+        ("""concurrency: {cancel-in-progress: "${{ github.event_name != 'schedule' }}"}""", "write `cancel"),
+        ("needs: [renamed]", "remove it"),
         ("permissions: read-all", "write `permissions"),
         ("permissions: {contents: yes}", "set a scope"),
         ("uses: ./.github/workflows/ci.yml", "correct the path"),
@@ -72,6 +75,8 @@ def test_an_unsafe_line_is_rejected(line: str, fix: str) -> None:
         "if: github.event_name == 'push' || github.event_name == 'workflow_dispatch'",
         "if: github.event_name != 'pull_request' # was github.event_name == 'push'",
         """concurrency: {group: a, cancel-in-progress: "${{ github.ref != 'refs/heads/main' }}"}""",
+        """concurrency: {cancel-in-progress: "${{ github.event_name == 'pull_request' }}"}""",
+        """concurrency: {cancel-in-progress: "${{ github.event_name == 'push' && github.ref_name != 'main' }}"}""",
         "uses: acme/shared/.github/workflows/test.yml@v1",
     ],
 )
