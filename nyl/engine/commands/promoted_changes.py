@@ -4,7 +4,7 @@ Such an environment is usually some merges behind, so its receipts do not show w
 base branch takes their place. With `planPullRequests`, the changed units are planned. Without it, a warning names them.
 """
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Hashable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, suppress
 from functools import cache
 from typing import Any
@@ -15,6 +15,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.commands.affected_units import changed_declarations
 from nyl.engine.commands.base_branch import fingerprint_of, prepare_proposal, units_with_changed_secrets
+from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Report
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
@@ -22,14 +23,17 @@ from nyl.engine.prepare.promotions import Promotions, earlier_stages, source_pat
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.run.own_inputs import recorded_values
+from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit
+from nyl.engine.run.own_inputs import recorded_values, unit_version
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
-from nyl.project.units import UnitAddress
+from nyl.project.units import PUBLICATION_KIND, UnitAddress
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
 
 _MAX_NAMED = 10
+_PLACEHOLDER = "unknown"
+"""Replaces a value that was never deployed, in manifests that are only compared."""
 
 
 class UnitChanges:
@@ -71,22 +75,74 @@ class UnitChanges:
         return reached
 
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
-        """Return the units that change in an environment, but in none of the `others`. Raises NylError."""
+        """Return the units with an edit in an environment that none of the `others` has. Raises NylError."""
         _, new = self._versions(environment)
         changed = []
         for name in sorted(self._edited(environment).union(new.units)):
-            if self._is_changed(environment, name) and not any(self._is_changed(other, name) for other in others):
+            edits = self._edits(environment, name)
+            if not (edits.declared or edits.rendered):
+                continue
+            if has_unplanned_edits(edits, [self._edits(other, name) for other in others]):
                 changed.append(name)
         return changed
 
-    def _is_changed(self, environment: str, name: str) -> bool:
+    def _edits(self, environment: str, name: str) -> UnitEdits:
         """Compare a unit without its fingerprint command, which may need the environment's credentials."""
-        if name in self._edited(environment):
-            return True
-        _, new = self._versions(environment)
-        if name not in new.units or new.contents[name].inputs.fingerprint:
-            return False
-        return bool(self._fingerprint_differs(environment, name))
+        old, new = self._versions(environment)
+        is_edited = name in self._edited(environment)
+        if name not in new.units:
+            return UnitEdits({"removed"}) if is_edited else UnitEdits()
+        if old is None or name not in old.units:
+            return UnitEdits({"added"})
+        declared = set[Hashable]()
+        if is_edited:
+            fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
+            declared = {"edited", *fields, *self._file_edits(old, new, name)}
+        if not (_is_publication(old.units[name]) and _is_publication(new.units[name])):
+            return UnitEdits(declared)
+        try:
+            return UnitEdits(declared, self._manifest_edits(old, new, name))
+        except NylError:
+            return UnitEdits(declared, rendered=None)
+
+    def _file_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> Iterator[Hashable]:
+        before, after = (
+            unit_version(each.units[name].driver, each.units[name].rendered.spec, each.inputs[name].record).files
+            for each in (old, new)
+        )
+        changed = {file for file, _ in before.items() ^ after.items()}
+        old_texts = self._read(self._base, {path for _, path in changed & before.keys()})
+        new_texts = self._read(self._commit, {path for _, path in changed & after.keys()})
+        for _, path in changed:
+            old_text = old_texts.get(path, b"")
+            new_text = new_texts.get(path, b"")
+            # The texts are equal if only the mode changes, or the file comes from another commit or repository.
+            yield path if old_text == new_text else line_edit(old_text, new_text)
+
+    def _read(self, commit: str, paths: Set[str]) -> Mapping[str, bytes]:
+        tree = self._workspace.tree_at(commit)
+        texts: dict[str, bytes] = {}
+        for path in paths:
+            with suppress(NylError):  # It is not a regular file of this commit.
+                texts |= tree.read_many([path])
+        return texts
+
+    def _manifest_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> set[str]:
+        """Return the changed fields of a publication's objects. Raises NylError."""
+        from nyl.units.publication.rendering import differing_objects, render_tree
+
+        snapshot = None
+        with suppress(NotInitialized):
+            snapshot = self._invocation.states.store(new.environment).read(cached=True)
+        trees = []
+        for prepared in (old, new):
+            unit = prepared.units[name]
+            source = prepared.rendered.source_project
+            assert source is not None
+            spec = substitute(unit.rendered.spec, _with_placeholders(unit, _deployed_values(unit, snapshot)))
+            trees.append(render_tree(spec, source))
+        before, after = trees
+        return changed_fields(differing_objects(before, after), differing_objects(after, before))
 
     def _find_versions(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
         """Return an environment at the base, unless it is new, and in the pull request."""
@@ -111,15 +167,16 @@ class UnitChanges:
         if old is None or not new.has_fingerprint(name):
             return False
         unit = new.units[name]
-        values: Mapping[str, Any] | None = {}
+        known: Mapping[str, Any] = {}
         try:
             if unit.references or unit.promotions:
                 snapshot = self._invocation.states.store(new.environment).read(cached=True)
                 if name not in snapshot.desired:
                     return False  # Nothing is deployed that could change, and there are no values to plan with.
-                values = _deployed_values(unit, snapshot)
-            if values is None:
-                return None
+                known = _deployed_values(unit, snapshot)
+            values = _with_placeholders(unit, known)
+            if values != known and not _is_publication(unit):
+                return None  # With a placeholder, a command could read other files.
             before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
         except NotInitialized:
             return False
@@ -163,13 +220,23 @@ def _undecided_paths(project: Project, planned: Container[str]) -> Iterator[tupl
             yield path, [stage.name for stage in stages if is_planned(stage)]
 
 
-def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot) -> dict[str, Any] | None:
-    """Return the last values of a unit's references, or None if it has a new one."""
-    promotions = Promotions(snapshot.promotions)
-    values = recorded_values(unit, snapshot.desired[unit.name])
-    if values is None or promotions.missing(unit):
-        return None
-    return values | promotions.values(unit)
+def _is_publication(unit: CheckedUnit) -> bool:
+    return unit.rendered.kind == PUBLICATION_KIND
+
+
+def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot | None) -> dict[str, Any]:
+    """Return the last values of those references of a unit that have one."""
+    if snapshot is None:
+        return {}
+    values = Promotions(snapshot.promotions).values(unit)
+    for reference in unit.references:
+        values |= recorded_values(replace(unit, references=(reference,)), snapshot.desired.get(unit.name)) or {}
+    return values
+
+
+def _with_placeholders(unit: CheckedUnit, known: Mapping[str, Any]) -> dict[str, Any]:
+    pointers = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
+    return {pointer: known.get(pointer, _PLACEHOLDER) for pointer in pointers}
 
 
 def _unplanned_warning(path: PromotionPath, units: Sequence[str]) -> Diagnostic:

@@ -9,6 +9,7 @@ from msgspec import Struct
 from nyl.core.canonical import digest
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.core.yaml.io import load_stored
 from nyl.kubernetes.catalog.applications import catalog_name, catalog_prunes
 from nyl.kubernetes.declared.declarations import Declarations
 from nyl.kubernetes.declared.session import RenderSession
@@ -79,6 +80,19 @@ def render_completion(answers: CompletionCache, source: SourceProject) -> Comple
     with closing(replace(source.session, tree=tree)) as session:
         rendering = render_unit(session, answers.spec, lambda: answers.published)
     return answers.keep(rendering.releases, rendering.fingerprint, rendering.readiness, tree.reads)
+
+
+def render_tree(spec: Mapping[str, Any], source: SourceProject) -> RenderedTree:
+    """Render the tree of a resolved spec, without publishing it. Raises NylError."""
+    target = select_target(source.session.declarations, spec["target"]).target
+    return render_unit(source.session, spec, lambda: source.open_publication(target.publication)).tree
+
+
+def differing_objects(tree: RenderedTree, other: RenderedTree) -> list[Any]:
+    """Return the objects of `tree` whose files differ in `other`, or are missing there. Raises NylError."""
+    shared = {facts.sha256 for facts in other.files.values()}
+    paths = [path for path, facts in tree.files.items() if facts.identity and facts.sha256 not in shared]
+    return [load_stored(data, path) for path, data in tree.contents.read_many(paths).items()]
 
 
 def teardown_settings(plan: TargetPlan, declarations: Declarations) -> TeardownSettings:

@@ -59,9 +59,10 @@ def test_a_unit_that_changes_only_in_an_unplanned_environment_is_named(world: Wo
     promoted = {"fromPromotion": {"path": pipeline.PATH}}
     pipeline.declare_path(world, values={}, **path).environment(values={"size": "small"})
     world.environment("staging", source=promoted, values={"size": "large"})
-    world.unit("db", arguments=["{{ values.size }}"]).unit("app").initialise()
+    world.unit("db", arguments=["{{ values.size }}"]).unit("app", files=["src/*"]).write("src/a", "1").initialise()
 
-    world.environment("staging", source=promoted, values={"size": "micro"}).unit("app", script="true")
+    world.environment("staging", source=promoted, values={"size": "micro"}).write("src/a", "2").write("src/b", "")
+    world.unit("db", arguments=["{{ values.size }}"], timeout="5m")
     report = propose(world, "dev")
 
     assert report.exit is Exit.OK
