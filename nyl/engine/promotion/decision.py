@@ -13,7 +13,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Sentence, command
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.requests import ApprovalChoice
@@ -344,7 +344,8 @@ def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback
     promotion = f"promotion {record.sequence} to {path.to_environment}"
     if rollback:
         message = f"The requested version is older than that of {promotion}. A rollback requires a reason."
-        return NylError(Code.PROMOTE_ROLLBACK, message, "repeat the command with --reason TEXT")
+        fix = Phrase("repeat the command with --reason TEXT", in_workflow="start the workflow again with a `reason`")
+        return NylError(Code.PROMOTE_ROLLBACK, message, Sentence(fix))
     return NylError(
         Code.PROMOTE_ROLLBACK,
         f"Because {promotion} was a rollback, the next one requires an explicit version and a reason.",
