@@ -353,8 +353,9 @@ def _command_warnings(spec: Mapping[str, Any], source: DeclaredSource, directory
     argv = arguments(spec["command"])
     used = (tracked_file(source.tree, path) for path in command_paths(argv, directory))
     unlisted = {file for file in used if file} - source.files
+    reads_no_files = "files" in spec and not spec["files"]
     # A fingerprint may cover a directory in place of `spec.files`.
-    words = frozenset[str]() if "fingerprint" in spec else command_paths(argv, "")
+    words = frozenset[str]() if "fingerprint" in spec or reads_no_files else command_paths(argv, "")
     paths = (word for word in words if "/" in word)
     unlisted |= _unlisted_directories(paths, source, directory) - {source.directory}
     if unlisted:

@@ -147,6 +147,7 @@ def test_paths_are_relative_to_the_project():
         ("cp -r web /srv/www", {}, "may use web"),
         ("docker build .", {}, "may use ./"),
         ("docker restart web", {"files": []}, None),
+        ("git log -1 web/", {"files": []}, None),
         ("rsync -a ./ k8s/ host:", {"files": ["k8s/prod/app.yaml"]}, None),
         ("cp -r web/. /srv/www", {"fingerprint": "git rev-parse HEAD:web"}, None),
         ("cp /etc/hosts out/", {}, None),
