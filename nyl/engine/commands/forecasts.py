@@ -46,6 +46,7 @@ from nyl.engine.rules.execution_key import (
 )
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.own_errors import ErrorCheck, error_check
 from nyl.engine.rules.readers import is_recorded_state, new_replacement, read_producers
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
@@ -60,6 +61,12 @@ if TYPE_CHECKING:
     from nyl.engine.execution.executor import UnitExecutor
 
 OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))
+_NEEDS_MOCKS = Failed(
+    FailureCategory.EXECUTION,
+    True,
+    "it needs `mock_outputs`, which nyl never applies, and no dependency will add an output; correct the output's "
+    "name, or move the value to `inputs`",
+)
 
 
 class Forecast(Struct, frozen=True):
@@ -79,6 +86,7 @@ class Forecast(Struct, frozen=True):
     replaces: bool = False
     """Whether its plan, or that of a state that it reads, deletes or replaces a resource."""
     removes_output: bool = False
+    """Whether its plan, or that of a state that it reads, removes an output."""
     is_idle: bool = False
     """Whether it will not run or has an empty Terraform plan, and the same is true of its producers."""
 
@@ -117,6 +125,10 @@ class Previews(Struct):
     warnings: list[Diagnostic] = []
     """Also has the errors of the previews that fail a pull request."""
     failures: dict[str, Failed] = {}
+    mocked: set[str] = set()
+    """The units whose plans need Terragrunt's mocks, although their inputs will not change."""
+    behind_unplanned: set[str] = set()
+    """The units that depend, also indirectly, on a producer whose changes this plan may not show."""
 
     def mark(self, plans: DriverPlans) -> None:
         """Mark the units that wait only for units that will run, and compare their own inputs with their receipts."""
@@ -128,6 +140,7 @@ class Previews(Struct):
             resolution = self.survey.resolutions[name]
             if name in self.rows:
                 self._update(name, rotated_secrets=self.survey.rotated_secrets(name))
+            self._mark_behind_unplanned(unit)
             if plans.is_denied(name):
                 continue  # It will not run, so its consumers stay blocked.
             if resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
@@ -155,7 +168,7 @@ class Previews(Struct):
         """Preview the marked units, producers first. Raises NYL-RUN-CANCELLED."""
         units = self.survey.prepared.units
         needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run and name not in skipped}
-        if not needs:
+        if not (needs or self.mocked):
             return
         from nyl.engine.execution.executor import open_executor
 
@@ -182,34 +195,43 @@ class Previews(Struct):
             self.warnings.append(replace(error.diagnostic, severity=Severity.WARNING))
 
     def _own_errors(self, executor: "UnitExecutor") -> Job[dict[str, Failed]]:
-        """Return the errors that no producer could fix, for the units without a preview that a pull request edits."""
-        unplanned = [name for name, row in self.rows.items() if row.may_run and row.plan_error is not None]
-        if not unplanned:
+        """Return the errors that no producer could fix, for the units that a pull request edits."""
+        unplanned = (name for name, row in self.rows.items() if row.may_run and row.plan_error is not None)
+        failures = {name: self.failures.get(name) for name in unplanned}
+        failures.update((name, _NEEDS_MOCKS) for name in self.rows if name in self.mocked)
+        if not failures:
             return {}
         from nyl.engine.commands.affected_units import edited_units
 
         prepared = self.survey.prepared
         edited = edited_units(self.invocation, prepared)
-        errors = dict[str, Failed]()
-        undecided = list[str]()
-        for name in unplanned:
-            failed = self.failures.get(name)
-            lacks_credentials = failed is not None and failed.category is FailureCategory.CREDENTIALS
-            if name not in edited or lacks_credentials:
-                continue
-            awaits_promotion = bool(self.survey.promotions.missing(prepared.units[name]))
-            if failed is not None and self._has_idle_producers(name) and not awaits_promotion:
-                errors[name] = failed  # The deployment would run the same plan.
-            else:
-                undecided.append(name)
+        checks = {
+            name: error_check(failed, is_edited=name in edited, inputs_may_change=self._inputs_may_change(name))
+            for name, failed in failures.items()
+        }
+        errors = {name: failed for name, failed in failures.items() if failed and checks[name] is ErrorCheck.FAIL}
+        undecided = [name for name, check in checks.items() if check is ErrorCheck.VALIDATE]
         found = yield from executor.in_parallel(
             lambda name, each: partial(source_error, each, prepared, name), undecided
         )
         return errors | {name: error for name, error in found.items() if error is not None}
 
+    def _inputs_may_change(self, name: str) -> bool:
+        awaits_promotion = bool(self.survey.promotions.missing(self.survey.prepared.units[name]))
+        return awaits_promotion or not self._has_idle_producers(name)
+
+    def _mark_behind_unplanned(self, unit: CheckedUnit) -> None:
+        """Mark a unit that depends on another environment's unit without a forecast. Call it for producers first."""
+        for producer in (*self.survey.resolutions[unit.name].producers, *unit.rendered.followed):
+            address = self._address(producer.unit, producer.environment)
+            is_local = address.environment == self.survey.prepared.name
+            is_unplanned = address.unit in self.behind_unplanned if is_local else address not in self.forecasts
+            if is_unplanned:
+                self.behind_unplanned.add(unit.name)
+
     def _has_idle_producers(self, name: str) -> bool:
         forecasts = map(self._expected, self.survey.resolutions[name].producers)
-        return all(each is None or each.is_idle for each in forecasts)
+        return name not in self.behind_unplanned and all(each is None or each.is_idle for each in forecasts)
 
     def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
         """Call `_prepare` and report its error. Runs on the job's thread, as `complete` need not be thread-safe."""
@@ -254,13 +276,15 @@ class Previews(Struct):
             unit = self.survey.prepared.units[name]
             # A script may have effects that its plan does not show.
             is_empty = is_terraform(unit.rendered) and not (planned.text or planned.assumed)
+            if is_terraform(unit.rendered) and planned.assumed and not self._inputs_may_change(name):
+                self.mocked.add(name)
             destroys = any(change.is_destructive for change in planned.resources or ())
             forecast = replace(
                 forecast,
                 outputs=planned.outputs or {},
                 keeps_outputs=self._keeps_outputs(unit, planned, decision),
                 replaces=destroys or self._reads_replacement(unit),
-                removes_output=planned.removes_output,
+                removes_output=planned.removes_output or self._reads_removal(unit),
             )
         self._store(name, forecast, has_empty_plan=is_empty)
 
@@ -294,11 +318,14 @@ class Previews(Struct):
     def _reads_replacement(self, unit: CheckedUnit) -> bool:
         return any(each.has_state and each.replaces for each in self._read_forecasts(unit).values())
 
+    def _reads_removal(self, unit: CheckedUnit) -> bool:
+        return any(each.has_state and each.removes_output for each in self._read_forecasts(unit).values())
+
     def _outputs_runs(self, unit: CheckedUnit) -> dict[str, str | None]:
         """Identify the Terraform states that a preview reads, so that `--plan` can accept their new outputs."""
         states = {address: each for address, each in self._read_forecasts(unit).items() if each.has_state}
         # Without an output, `try()` would apply a fallback that no one has seen.
-        if not is_terraform(unit.rendered) or any(each.removes_output for each in states.values()):
+        if not is_terraform(unit.rendered) or self._reads_removal(unit):
             return {}
         return {
             str(address): outputs_run(each.recorded.receipt) if each.recorded else None
@@ -508,7 +535,10 @@ def _preview_warning(environment: str, unit: str, failed: Failed) -> Diagnostic:
     from nyl.units.remedies import plan_remedy
 
     message = Sentence(f"unit {unit} could not be previewed: ", failed.message)
-    fix = Sentence(plan_remedy(failed), ", or reconcile the unit's producers and plan again")
+    remedy = plan_remedy(failed)
+    if failed.category is FailureCategory.EXECUTION:
+        remedy = Sentence("no change is needed if a producer will add the missing output or file; otherwise, ", remedy)
+    fix = Sentence(remedy, ", or reconcile the unit's producers and plan again")
     return Diagnostic(Code.PLAN_FAILED, message, fix, Severity.WARNING, environment, unit)
 
 

@@ -149,7 +149,7 @@ class TerraformDriver:
             build(self.program, unit, context)
         except TerraformError:
             return None  # `prepare` may need a producer too
-        return module_error(self.program, unit, context, may_lack_files=True)
+        return module_error(self.program, unit, context, awaits_producer=True)
 
     def plan_teardown(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Create a destroy plan without locking the state."""

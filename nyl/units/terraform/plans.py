@@ -452,7 +452,7 @@ def _can_read_state_later(workdir: Workdir) -> bool:
 
 def _may_select_workspace(workdir: Workdir) -> bool:
     """Return whether to read the state after the plan, because a Terragrunt hook may select another one."""
-    has_hook = workdir.terragrunt is not None and workdir.terragrunt.may_select_workspace
+    has_hook = workdir.terragrunt is not None and workdir.terragrunt.may_have_plan_hook
     return has_hook and can_hold_output(workdir) and isinstance(workdir.context, UnitContext)
 
 

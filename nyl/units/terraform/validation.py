@@ -21,6 +21,8 @@ _NEEDS_ACCESS = (
 """Errors that a private module or a withheld `TF_VAR_` variable causes."""
 _NEEDS_FILE = ("Invalid function argument", "Error in function call", "Invalid attribute in provider configuration")
 """Errors that a missing file causes, such as an archive or a kubeconfig."""
+_TEMPLATE_ERROR = "vars map does not contain key"
+"""A template that exists uses a variable that `templatefile` does not pass."""
 _INIT_ERRORS = (
     "Unreadable module directory",
     "does not match configured version constraint",
@@ -44,14 +46,19 @@ def diagnose_failure(
     is_own_check = has_module and " exited with code " not in failed.message
     if is_own_check:
         return replace(failed, category=FailureCategory.START)
-    # Terragrunt's hooks may build files before `plan`.
-    return module_error(program, unit, context, may_lack_files=bool(unit.spec.get("terragrunt"))) or failed
+    return module_error(program, unit, context, awaits_producer=False) or failed
 
 
-def module_error(program: str, unit: ResolvedUnit, context: ExecutionContext, *, may_lack_files: bool) -> Failed | None:
+def module_error(
+    program: str, unit: ResolvedUnit, context: ExecutionContext, *, awaits_producer: bool
+) -> Failed | None:
     """Validate a module without its backend. Returns None if it is valid or cannot be validated here."""
     how = Preparation(Purpose.VALIDATE, mask_variables)
+    # Terragrunt's hooks may build files before `plan`.
+    may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
     with suppress(TerraformError, OSError, ValueError, KeyError), open_workdir(program, unit, context, how) as workdir:
+        if awaits_producer and workdir.terragrunt and workdir.terragrunt.may_have_plan_hook:
+            return _init_error(workdir)  # The hook may write part of the module, and runs only after `init`.
         return _init_error(workdir) or _validation_error(workdir, may_lack_files=may_lack_files)
     return None
 
@@ -64,7 +71,7 @@ def is_module_error(diagnostic: Any, *, may_lack_files: bool) -> bool:
         return False
     summary = diagnostic["summary"]
     if may_lack_files and summary in _NEEDS_FILE:
-        return False
+        return _TEMPLATE_ERROR in diagnostic.get("detail", "")
     # Providers take required arguments from environment variables.
     in_provider = (diagnostic.get("snippet", {}).get("context") or "").startswith("provider ")
     if in_provider and summary == "Missing required argument":

@@ -56,6 +56,7 @@ GUARDS: dict[str, str] = {
     "commands/deployment_history": "",
     # Readers of remote states
     "rules/readers": "",
+    "rules/own_errors": "",
     # Rotated secrets
     "project/sops_files": "",
     "prepare/secrets_files": "",

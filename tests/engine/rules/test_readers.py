@@ -98,3 +98,11 @@ def test_a_removed_output_is_recorded_until_the_outputs_change_again():
     removed = after(receipt(), Succeeded(same_resources_as=VERSION, removes_output=True))
     assert after(removed, TAGGED).removed_output
     assert not after(removed, Succeeded(same_resources_as=VERSION)).removed_output
+
+
+@pytest.mark.parametrize(("minutes", "is_passed_on"), [(0, True), (2, False)])
+def test_a_removed_output_is_passed_on_by_the_next_execution_of_its_reader(minutes, is_passed_on):
+    producer = receipt(removed_output=True, finished_at=SOON)
+    reader = receipt(started_at=NOW + timedelta(minutes=minutes))
+    assert after(reader, Succeeded(same_resources_as=VERSION), producer).removed_output == is_passed_on
+    assert not after(reader, TAGGED, producer).removed_output

@@ -30,6 +30,12 @@ def test_only_errors_that_a_deployment_would_have_count(summary, file, block, ma
     assert is_module_error(diagnostic, may_lack_files=may_lack_files) == expected
 
 
+def test_an_undefined_template_variable_is_not_a_missing_file():
+    diagnostic = {"severity": "error", "summary": "Invalid function argument", "range": {"filename": "main.tf"}}
+    detail = 'Invalid value for "vars" parameter: vars map does not contain key "tga", referenced at t.tpl:1,3-6.'
+    assert is_module_error(diagnostic | {"detail": detail}, may_lack_files=True)
+
+
 @pytest.fixture
 def world(tmp_path: Path) -> World:
     tools.tofu()
@@ -53,6 +59,17 @@ def test_a_failed_plan_fails_the_check_if_its_unit_is_edited_and_its_producers_a
     assert "could not be previewed" in check(root(world, "network", "# edited\n"), exits=2)
     assert "could not be planned" in check(world.write("app/more.tf", "locals {}\n"), exits=1)
     assert "could not be previewed" in check(root(world, "network", 'output "id" { value = 1 }\n'), exits=2)
+
+
+@pytest.mark.tools
+def test_a_producer_in_an_environment_that_is_not_planned_may_fix_a_failed_plan(world):
+    root(world.environment("shared"), "dns", enabled="IN_SHARED")
+    unit = (world.root / "units/dns.yaml").read_text()
+    world.write("units/dns.yaml", unit.replace("IN_SHARED", '{{ environment.metadata.name == "shared" }}'))
+    root(world, "network").commit()
+    config = f'config = {{ path = "{world.tmp}/dns.tfstate" }}'
+    reader = f'data "terraform_remote_state" "dns" {{\n  backend = "local"\n  {config}\n}}\n'
+    assert "could not be previewed" in check(root(world, "app", reader, dependsOn=["network"]), exits=2)
 
 
 @pytest.mark.tools

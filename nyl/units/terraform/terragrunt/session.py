@@ -135,8 +135,8 @@ class TerragruntSession:
             raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
 
     @property
-    def may_select_workspace(self) -> bool:
-        """Whether a hook may select another workspace before `plan`."""
+    def may_have_plan_hook(self) -> bool:
+        """Whether a hook may run before `plan`."""
         hooks = self.config.blocks("terraform", "before_hook")
         commands = {command for _, get in hooks for command in strings(get("commands"))}
         return bool(self.config.unread or commands & {"plan", ANY})
