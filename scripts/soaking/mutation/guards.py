@@ -35,6 +35,7 @@ GUARDS: dict[str, str] = {
     "promotion/states": "scope_label unsettled_reason _stored_problem _waiting_units",
     "promotion/requirements": "describe_rejection retest_fix",
     "promotion/stages": "",
+    "rules/stage_edits": "",
     "promotion/promote": "_rerun_warnings _skipped",
     # Ancestry
     "git/graph": "",
