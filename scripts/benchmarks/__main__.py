@@ -17,6 +17,7 @@ from pathlib import Path
 from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
 from scripts.benchmarks.commands import commands
+from scripts.benchmarks.images import images
 from scripts.benchmarks.installs import ROOT, install_nyl
 from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
 from scripts.benchmarks.memory import memory
@@ -215,6 +216,7 @@ PAGE: _Groups = {
     "previews": previews,
     "age": age,
     "memory": memory,
+    "images": images,
 }
 """The groups that the Performance page shows, in its order."""
 BENCHMARKS: _Groups = {

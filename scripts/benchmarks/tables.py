@@ -10,6 +10,9 @@ TERRAGRUNT_SAVED = "terragrunt-saved"
 """Rows with these baselines form the first table."""
 YOUNGER = "a tenth of the age"
 """A job has three rows with this baseline: its CPU time, download and network operations."""
+DOCKER = "docker"
+"""Rows with this baseline, or with one of `_IMAGE_UNITS`, form the last table."""
+_IMAGE_UNITS = ("builds", "digests")
 _WORKFLOW_UNITS = ("plans", "plans in a row", "applies", "jobs")
 
 
@@ -28,11 +31,16 @@ def as_markdown(rows: Iterable[Row]) -> str:
     events = []
     counts = []
     memory = []
+    images = []
     for row in (each for each in rows if each.on_page):
         if row.against in (TERRAGRUNT, TERRAGRUNT_SAVED):
             stacks.setdefault(row.job, {})[row.against] = row
         elif row.against == YOUNGER:
             ages.setdefault(row.job, [row.job]).extend((row.value.removesuffix(" operations"), _ratio(row)))
+        elif row.against == DOCKER:
+            images.append((row.job, row.value, row.baseline_value, _ratio(row), f"{row.goal:g}"))
+        elif row.unit in _IMAGE_UNITS:
+            images.append((row.job, f"{row.figure:.0f}", "", "", f"{row.goal:g}"))
         elif row.against:
             times.append((row.job, row.value, _baseline(row), _ratio(row)))
         elif row.unit in _WORKFLOW_UNITS:
@@ -49,6 +57,7 @@ def as_markdown(rows: Iterable[Row]) -> str:
         ("Job", "Count"): counts,
         ("Job", "CPU", "Ratio", "Download", "Ratio", "Network operations", "Ratio"): list(ages.values()),
         ("Job", "Memory"): memory,
+        ("Event", "nyl", "Docker", "Ratio", "At most"): images,
     }
     return "\n\n".join(_table(headings, lines) for headings, lines in tables.items() if lines)
 
