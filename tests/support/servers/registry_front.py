@@ -76,6 +76,8 @@ class _Server(ThreadingHTTPServer):
 class _Handler(BaseHTTPRequestHandler):
     front: RegistryFront
     protocol_version = "HTTP/1.1"
+    # containerd falls back to HTTP only if the response to its TLS handshake has a status line.
+    default_request_version = "HTTP/1.0"
 
     def _handle(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0)) if not self._chunked() else self._chunks()
