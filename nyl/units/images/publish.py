@@ -214,7 +214,8 @@ def _publish(
         if image != manifest:
             _protect_previous(image, registry, context)
     _set_key_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
-    own_digests = {*_receipt_digests(context.receipt)[:1], *((existing.digest,) if existing else ())}
+    own_digests = {image.digest for image in (existing, stored.shared) if image}
+    own_digests.update(_receipt_digests(context.receipt)[:1])
     with context.stopping() as stop:
         for extra_tag in spec.tags:
             if extra_tag not in skipped:

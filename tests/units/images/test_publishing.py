@@ -54,13 +54,13 @@ def test_several_platforms_become_one_index_which_is_not_pushed_again(
 def test_environments_with_a_tag_each_share_a_build_and_roll_back_to_their_own_image(image: ImageBench) -> None:
     def release(environment: str, former: ReceiptFacts = NO_RECEIPT) -> dict[str, Any]:
         image.environment = environment
-        return image.write("random", uuid.uuid4().hex).executed(former, tags=[environment])
+        return image.write("random", uuid.uuid4().hex).executed(former, tags=[environment, "1.0"])
 
     first = release("dev")
     assert release("prod")["digest"] == first["digest"]
     reapplied = release("dev", receipt(first))
-    assert release("prod")["digest"] == first["digest"]
     assert release("staging")["digest"] == reapplied["digest"] != first["digest"]
+    assert release("prod")["digest"] == first["digest"]
 
 
 def test_recorded_images_survive_garbage_collection(tmp_path: Path) -> None:
