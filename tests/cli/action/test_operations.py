@@ -35,7 +35,7 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
             inputs = checked(operation, **fields)
     [plan] = (step for step in WORKFLOW["jobs"]["preview"]["steps"] if step.get("id") == "plan")
 
-    assert applies_plan(inputs) == (f"'{operation}'" in plan["if"])
+    assert applies_plan(inputs) == (f'"{operation}"' in plan["if"])
     assert applies_plan(inputs) or "--environment=dev" in operation_line(inputs, None)
 
 
