@@ -276,7 +276,10 @@ class Previews(Struct):
             unit = self.survey.prepared.units[name]
             # A script may have effects that its plan does not show.
             is_empty = is_terraform(unit.rendered) and not (planned.text or planned.assumed)
-            if is_terraform(unit.rendered) and planned.assumed and not self._inputs_may_change(name):
+            uses_mocks = is_terraform(unit.rendered) and bool(planned.assumed)
+            # Until nyl deploys the environment, the team's own Terragrunt may apply a mock on purpose.
+            is_deployed = bool(self.survey.snapshot.observed)
+            if uses_mocks and is_deployed and not self._inputs_may_change(name):
                 self.mocked.add(name)
             destroys = any(change.is_destructive for change in planned.resources or ())
             forecast = replace(

@@ -6,6 +6,7 @@ import pytest
 
 from nyl.units.terraform.validation import is_module_error
 from tests.support import tools
+from tests.support.worlds import terragrunt
 from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.world import World
 
@@ -95,3 +96,28 @@ def test_conflicting_provider_versions_fail_the_check_without_secrets(world):
     world.write("app/.terraform.lock.hcl", lock).environ["NYL_WITHHELD_VARIABLES"] = "*"
     world.environ |= tools.TERRAFORM_ENVIRONMENT
     assert "~> 4.0" in check(world, exits=1)
+
+
+@pytest.fixture
+def stacks(world: World) -> World:
+    tools.tool("terragrunt")
+    return world.write("root.hcl", terragrunt.local_root(world.tmp)).write("module/main.tf", terragrunt.MODULE)
+
+
+@pytest.mark.tools
+def test_a_permanent_mock_fails_the_check_once_nyl_deploys(stacks):
+    optional = terragrunt.dependency("../vpn", "enabled = false", 'mock_outputs = { value = "none" }')
+    text = terragrunt.stack("${dependency.vpn.outputs.value}", blocks=optional)
+    terragrunt.declare(stacks.unit("other"), "dev/app", text).initialise()
+    check(stacks.write("module/more.tf", "locals {}\n"), exits=0)
+    stacks.reconcile("--source", "HEAD^", "--unit", "other")
+    assert "which nyl never applies" in check(stacks, exits=1)
+
+
+@pytest.mark.tools
+def test_a_module_that_a_hook_may_complete_is_not_validated(stacks):
+    hook = 'terraform {\nbefore_hook "generate" {\ncommands = ["plan"]\nexecute = ["true"]\n}\n}'
+    stacks.unit("release", writes={"tag": "1"}).commit()
+    owner = {"owner": from_unit("release", "tag")}
+    terragrunt.declare(stacks, "dev/app", terragrunt.stack("a", blocks=hook), variables=owner)
+    check(stacks.write("module/more.tf", TYPO), exits=2)
