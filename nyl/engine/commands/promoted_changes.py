@@ -23,7 +23,7 @@ from nyl.engine.prepare.promotions import Promotions, earlier_stages, source_pat
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit
+from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit, value_edits
 from nyl.engine.run.own_inputs import recorded_values, unit_version
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
@@ -98,6 +98,8 @@ class UnitChanges:
         if is_edited:
             fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
             declared = {"edited", *fields, *self._file_edits(old, new, name)}
+            if fields:
+                declared |= value_edits(old.environment.values, new.environment.values)
         if not (_is_publication(old.units[name]) and _is_publication(new.units[name])):
             return UnitEdits(declared)
         try:

@@ -40,10 +40,16 @@ def changed_fields(before: object, after: object) -> set[str]:
     return {path for path, _ in (old - new) + (new - old)}
 
 
+def value_edits(before: Mapping[str, object], after: Mapping[str, object]) -> set[Hashable]:
+    """Return the edits of an Environment's values. A person sets these for each stage, so the new value counts too."""
+    added = set(_fields(after, "")).difference(_fields(before, ""))
+    return {*added, *((path, None) for path in changed_fields(before, after))}
+
+
 def line_edit(before: bytes, after: bytes) -> Hashable:
-    """Return the lines that an edit removes and adds."""
-    old = Counter(before.splitlines())
-    new = Counter(after.splitlines())
+    """Return the lines that an edit removes and adds. Spaces are ignored, because `terraform fmt` aligns them."""
+    old = Counter(tuple(line.split()) for line in before.splitlines())
+    new = Counter(tuple(line.split()) for line in after.splitlines())
     return frozenset(old - new), frozenset(new - old)
 
 

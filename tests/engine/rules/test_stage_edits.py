@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit
+from nyl.engine.rules.stage_edits import UnitEdits, changed_fields, has_unplanned_edits, line_edit, value_edits
 
 
 @pytest.mark.parametrize("part", ["declared", "rendered"])
@@ -28,7 +28,14 @@ def test_a_field_is_the_same_at_any_index_and_with_any_value() -> None:
     assert changed_fields({"old": 1}, {"new": 1}) == {"/old", "/new"}
 
 
+def test_two_environments_have_the_same_edit_if_a_value_becomes_equal() -> None:
+    dev = value_edits({"size": "s"}, {"size": "m"})
+    assert dev == value_edits({"size": "xl"}, {"size": "m"})
+    assert dev != value_edits({"size": "xl"}, {"size": "micro"})
+    assert value_edits({"size": "xl"}, {})
+
+
 def test_two_files_have_the_same_edit_if_the_same_lines_change() -> None:
     dev = line_edit(b"size=s\ntag=1", b"size=s\ntag=2")
-    assert dev == line_edit(b"size=xl\ntag=1", b"size=xl\ntag=2")
+    assert dev == line_edit(b"size=xl\n  tag=1", b"size=xl\n  tag=2")
     assert dev != line_edit(b"size=xl\ntag=1", b"tag=2")
