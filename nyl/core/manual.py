@@ -1,6 +1,6 @@
 """Sections of the manual that several messages refer to."""
 
-MOVE_OR_REWRITE = '"Move or rewrite the repository" in docs/operations/state.md'
+MOVE_OR_REWRITE = "docs/operations/move-or-rewrite.md"
 
 IF_REWRITTEN = f"; if the history was purged of a secret, do not restore the commit, but see {MOVE_OR_REWRITE}"
 """Ends a fix that asks for a missing commit, because pushing that commit would publish the secret again."""

@@ -45,7 +45,7 @@ _QUOTED_SHELL_VALUE = re.compile(rf"""={_REFERENCE}["'](?:[\s;,\]]|["']?$)""")
 _SETTINGS = {"secrets": "secrets", "vars": "variables"}
 """The key in [github] for each of GitHub's contexts."""
 _MAX_LOCATIONS = 3
-_IMAGE_TAG = "for an image tag, see docs/guide/terraform.md#deploy-an-image-tag"
+_IMAGE_TAG = "for an image tag, see docs/guide/terraform-application.md#deploy-an-image-tag"
 _UPDATE = "if nyl's workflows exist, run `nyl update github`"
 _COPY_VALUES = (
     "copy the values to spec.variables; for a secret, list TF_VAR_<name> in spec.env.passthrough, and in `secrets` "

@@ -1,4 +1,4 @@
-"""Warn about published Applications that refer to the repository's former URL. See docs/operations/state.md.
+"""Warn about published Applications that refer to the repository's former URL.
 
 The URL is not part of the execution key, because clones that use a host alias would then publish again.
 """

@@ -13,7 +13,7 @@ from tests.support.worlds.publications import IMAGE, PublicationWorld, published
 from tests.support.worlds.world import World
 
 PAGE = "docs/operations/move-or-rewrite.md"
-SECTION = "Move or rewrite the repository"
+PAGE = "docs/operations/move-or-rewrite.md"
 
 
 @pytest.fixture
@@ -41,12 +41,12 @@ def deploy(world: World, clone: Path) -> None:
 
 
 def test_promoting_again_ends_the_stop_and_runs_no_unit(world: World, new_ids: dict[str, str]) -> None:
-    assert f"\n## {SECTION}\n" in (ROOT / "docs/operations/state.md").read_text()
+    assert (ROOT / PAGE).is_file()
     assert world.git("log", "--all", "--", "key.pem", cwd=world.origin) == ""
     clone = world.clone("ci", "--depth=1")
     world.git("fetch", "-q")
     for checkout in (clone, world.root):
-        assert SECTION in world.nyl("plan", "-e", "staging", cwd=checkout, exits=1).stderr
+        assert PAGE in world.nyl("plan", "-e", "staging", cwd=checkout, exits=1).stderr
     deploy(world, clone)
     assert world.ran() == []
 
@@ -60,7 +60,7 @@ def test_commands_that_need_an_old_commit_work_with_its_new_id(world: World, new
 
     change = "git rm -q units/cache.yaml && echo true >> scripts/migrate.sh && git commit -qam Next && git push -q"
     subprocess.run(["sh", "-ec", change], cwd=clone, env=world.environ, check=True)
-    assert world.nyl("reconcile", "-e", "dev", "--allow-teardown", cwd=clone, exits=1).stderr.count(SECTION) == 2
+    assert world.nyl("reconcile", "-e", "dev", "--allow-teardown", cwd=clone, exits=1).stderr.count(PAGE) == 2
     world.nyl("teardown", "-e", "dev", "--unit", "cache", "--source", first, cwd=clone)
     world.forget().reconcile("--unit", "migrate", "--reapply", "--reason", "purged", cwd=clone)
     world.reconcile(cwd=clone)
