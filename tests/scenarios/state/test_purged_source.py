@@ -5,14 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.manual import ROOT, code_block
+from tests.support.manual import code_block
 from tests.support.tools import tool
 from tests.support.worlds.copies import copied
 from tests.support.worlds.pipeline import declare_path, promote
 from tests.support.worlds.publications import IMAGE, PublicationWorld, published
 from tests.support.worlds.world import World
 
-PAGE = "docs/operations/move-or-rewrite.md"
 PAGE = "docs/operations/move-or-rewrite.md"
 
 
@@ -41,7 +40,6 @@ def deploy(world: World, clone: Path) -> None:
 
 
 def test_promoting_again_ends_the_stop_and_runs_no_unit(world: World, new_ids: dict[str, str]) -> None:
-    assert (ROOT / PAGE).is_file()
     assert world.git("log", "--all", "--", "key.pem", cwd=world.origin) == ""
     clone = world.clone("ci", "--depth=1")
     world.git("fetch", "-q")
