@@ -28,7 +28,9 @@ _PIPELINES = (
     "claimed/reuse-name/cdn/none/ship+rollback+fix",
 )
 _BY_NAME = {str(history): history for history in pipeline_histories()}
-_SAMPLE = selection() if IS_EXHAUSTIVE else selection()[::4]
+_TOFU_LAST = sorted(selection()[::4], key=lambda history: history.style == "tofu")
+_ONE_PER_CHANGE = {history.change: history for history in _TOFU_LAST}
+_SAMPLE = selection() if IS_EXHAUSTIVE else tuple(_ONE_PER_CHANGE.values())
 HISTORIES = (*_SAMPLE, *claims_selection(), *(_BY_NAME[f"pipeline/{name}"] for name in _PIPELINES))
 
 
