@@ -32,7 +32,7 @@ def github(tmp_path, argocd):
         url = host.server.url(REPOSITORY)
         world.git("remote", "remove", "origin")
         world.git("config", f"url.{world.origin}.insteadOf", url)
-        world.write("nyl.toml", code_block(GUIDE, "[github.preview]"))
+        world.write("nyl.toml", code_block(GUIDE, "[github.preview]\nsecrets"))
         _prepare_argocd(world, url)
         secrets = {"preview": {"KUBECONFIG_BASE64": _restricted_kubeconfig(world)}}
         yield Hosting(host, environment_secrets=secrets, actions={"./.github/actions/nyl-setup": _setup(tmp_path)})
