@@ -82,8 +82,10 @@ def units_to_plan(producers: _Producers, changed: Set[UnitAddress], always: Set[
 def without_units(prepared: PreparedEnvironment, omitted: Collection[str]) -> PreparedEnvironment:
     """Return an environment without some units, which the others must not require."""
     order = tuple(name for name in prepared.order if name not in omitted)
+    expansions = {name: each for name, each in prepared.rendered.expansions.items() if name not in omitted}
     return replace(
         prepared,
+        rendered=replace(prepared.rendered, expansions=expansions),
         order=order,
         units={name: _without_producers(prepared.units[name], omitted) for name in order},
         contents={name: prepared.contents[name] for name in order},

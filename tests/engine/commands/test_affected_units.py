@@ -16,6 +16,7 @@ from nyl.project.units import UnitAddress
 from nyl.report.documents import report_document, written_report
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import from_unit, resource
+from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
 
@@ -210,6 +211,13 @@ def test_a_plan_without_affected_units_is_not_up_to_date(world: World) -> None:
     document = report_document(planned(world, Selection(("dev",))))
     assert document["environments"]["dev"]["unaffected"] == ["cache", "db"]
     assert not written_report(document).up_to_date
+
+
+def test_an_unchanged_publication_to_the_projects_repository_is_skipped(tmp_path: Path) -> None:
+    world = PublicationWorld(tmp_path)
+    world.bind("").data("one").commit()
+    [dev] = planned(world, Selection(("dev",))).environments
+    assert "kubernetes" in dev.unaffected
 
 
 def test_a_named_unit_is_planned_even_if_it_is_unaffected(world: World) -> None:
