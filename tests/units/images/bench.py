@@ -76,7 +76,7 @@ class ImageBench:
         """Executes the unit. The key is one of the spec unless another is given."""
         spec = self.spec(**fields)
         with private_folder() as temporary:
-            self.context = self.in_context(temporary, spec)
+            self.context = self.in_context(temporary, spec, key)
             self.context.receipt = receipt
             self.context.execution_key = key or digest(spec)
             return execute(OciImageDriver(), self.resolved(spec), self.context)
@@ -104,7 +104,7 @@ class ImageBench:
         """The tag of the execution key."""
         return key_tag(key or digest(self.spec(**fields)))
 
-    def in_context(self, temporary: Path, spec: Mapping[str, Any]) -> UnitContext:
+    def in_context(self, temporary: Path, spec: Mapping[str, Any], key: str = "") -> UnitContext:
         """The context of an execution."""
         named = {join("/contexts", name): self.folder / name for name in spec.get("contexts", {})}
         return UnitContext(
@@ -116,7 +116,7 @@ class ImageBench:
             secrets=self.secrets,
             sink=self.lines.append,
             grace=0.4,
-            key_with=lambda fields: digest({**spec, **fields}),
+            key_with=lambda fields: digest({**spec, **fields, "inputs": key}),
         )
 
     def resolved(self, spec: Mapping[str, Any]) -> ResolvedUnit:
