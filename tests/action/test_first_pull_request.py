@@ -129,9 +129,8 @@ def test_a_project_that_only_plans_is_not_told_that_a_merge_applies_pending_chan
     world.nyl("discover", "--write", "--kind", "OpenTofu")
     world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
     world.write("live/dev/app/main.tf", MODULE % states["dev/app"]).commit()
-    world.write("live/prod/app/new.tf", 'resource "terraform_data" "new" {}\n').write(
-        "nyl.toml", "# plans everything\n"
-    )
+    world.write("live/prod/app/new.tf", 'resource "terraform_data" "new" {}\n')
+    world.write("policy.yaml", resource("gitops.nyl/v1", "Policy", "plans-everything", {"command": ["true"]}))
     [comment] = new_comments(github)
     assert "Destructions in `dev/app`" in comment
     assert "the run after" not in comment
