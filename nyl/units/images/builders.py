@@ -23,6 +23,7 @@ from msgspec import Struct
 from nyl.core.canonical import is_digest
 from nyl.core.structs import replace
 from nyl.core.tool_result import NOT_ON_PATH, ToolResult
+from nyl.project.files.paths import ancestor_directories
 from nyl.units.commands.steps import interruption_reason
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ResolvedUnit
@@ -334,13 +335,7 @@ def _committed_directories(source: SourceField, context: ExecutionContext) -> se
 
 def _parents(paths: Iterable[str]) -> set[str]:
     """Return all directories that lead to these relative paths."""
-    parents: set[str] = set()
-    for path in paths:
-        parent = posixpath.dirname(path)
-        while parent and parent not in parents:
-            parents.add(parent)
-            parent = posixpath.dirname(parent)
-    return parents
+    return {parent for path in paths for parent in ancestor_directories(path)}
 
 
 def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool], committed_directories: set[str]) -> None:

@@ -11,6 +11,7 @@ from nyl.engine.model.results import Report
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.world import World
 
 STAGING = {"in": "staging"}
@@ -68,3 +69,20 @@ def test_a_unit_that_changes_only_in_an_unplanned_environment_is_named(world: Wo
     assert report.exit is Exit.OK
     assert [each.code for each in report.diagnostics] == [Code.PROMOTION_UNPLANNED] * warns
     assert all("changes `db` in staging" in each.message for each in report.diagnostics)
+
+
+@pytest.mark.slow
+def test_a_manifest_is_named_only_if_the_planned_stage_lacks_its_change(tmp_path) -> None:
+    world = PublicationWorld(tmp_path).publication(target="{{ environment.metadata.name }}")
+    target = (world.bind("").root / "target.yaml").read_text()
+    for name in ("dev", "staging"):
+        text = target.replace("prod", name).replace("deploy}", f"deploy-{name}}}")
+        world.write(f"{name}.yaml", f"{text}  clusterRef: {{name: prod}}\n  values: {{size: large}}\n")
+    world.remove("target.yaml")
+    pipeline.declare_path(world, values={}).environment("staging", source={"fromPromotion": {"path": pipeline.PATH}})
+    world.data('"{{ values.size }}"').initialise()
+
+    assert propose(world.data("shared"), "dev").diagnostics == ()
+    world.write("staging.yaml", (world.root / "staging.yaml").read_text().replace("large", "micro"))
+    [notice] = propose(world, "dev").diagnostics
+    assert "changes `kubernetes` in staging" in notice.message

@@ -4,6 +4,7 @@ import pytest
 
 from nyl.core.diagnostics import Location, NylError
 from nyl.project.scaffold.needed_workflow import called_permissions, push_workflows
+from tests.support.worlds.world import World
 
 CALLABLE = "on: [pull_request, workflow_call]\npermissions: {contents: read}\njobs:\n  test:\n    runs-on: linux\n"
 UNSAFE = """\
@@ -104,3 +105,15 @@ def test_a_nested_workflow_must_receive_its_inputs_and_permissions() -> None:
 def test_only_workflows_for_pushed_branches_are_suggested() -> None:
     found = files(a="on: push", b="on: {push: {tags: [v1]}}", c=CALLABLE, d="[", e="on: {push: {branches: [main]}}")
     assert list(push_workflows(found)) == ["a.yml", "e.yml"]
+
+
+@pytest.mark.slow
+def test_a_release_branch_whose_workflows_lack_the_call_gets_a_warning(tmp_path):
+    world = World(tmp_path).environment(source={"revision": "release"}, protectedRefs=["release"]).unit("app")
+    world.write(".github/workflows/ci.yml", CALLABLE).commit()
+    world.git("push", "origin", "HEAD:release")
+    world.nyl("init", "--github", "--action", "OWNER/nyl@v1")
+    world.commit()
+    world.git("push", "origin", "HEAD:release")
+    world.write("nyl.toml", '[github]\nneeds = "ci.yml"\n')
+    assert "without waiting for ci.yml" in world.nyl("update", "github").stderr
