@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.github.client import Asked, GitHub, NoClearAnswer, NotFound
 from nyl.github.comment_targets import CommentTarget
 from nyl.github.context import PullRequest
@@ -127,26 +128,23 @@ def is_open(github: GitHub, target: CommentTarget) -> bool:
     return github.ask(asked, lambda: github.repository(target.repository).get_pull(target.number).state) == "open"
 
 
-def current_pull_request(github: GitHub, target: CommentTarget) -> PullRequest:
-    """Return a pull request as it is now. Raises client errors, also if the response has no state or head."""
+def current_pull_request(github: GitHub, target: CommentTarget, required_label: str = "") -> PullRequest:
+    """Return a pull request as it is now. One that lacks the required label counts as closed.
+
+    Raises client errors, also if the response has no state or head.
+    """
 
     def read() -> PullRequest:
         pull = github.repository(target.repository).get_pull(target.number)
         if pull.state not in ("open", "closed") or not pull.head.sha:
             raise ValueError(pull.state)
-        return _from_api(pull)
+        request = _from_api(pull)
+        # GitHub ignores the case of labels.
+        if required_label and required_label.casefold() not in (label.name.casefold() for label in pull.labels):
+            return replace(request, is_open=False)
+        return request
 
     return github.ask(Asked(f"read pull request {target.repository}#{target.number}", "pull-requests: read"), read)
-
-
-def has_label(github: GitHub, target: CommentTarget, name: str) -> bool:
-    """Return whether a pull request has a label now, ignoring case as GitHub does. Raises client errors."""
-
-    def read() -> bool:
-        labels = github.repository(target.repository).get_pull(target.number).labels
-        return any(label.name.casefold() == name.casefold() for label in labels)
-
-    return github.ask(Asked(f"read the labels of {target.repository}#{target.number}", "pull-requests: read"), read)
 
 
 def commit_pull_requests(github: GitHub, repository: str, sha: str) -> tuple[PullRequest, ...]:

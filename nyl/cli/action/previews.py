@@ -15,14 +15,13 @@ from nyl.cli.comment import CommentResult
 from nyl.cli.shared.output import section_file
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.cli.streams import write_out
-from nyl.core import structs
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.masking import RunnerValues
 from nyl.github.actions import workflow_command
 from nyl.github.comment_targets import CommentTarget, checked_repository
-from nyl.github.comments import CommentOutcome, current_pull_request, has_label, upsert
+from nyl.github.comments import CommentOutcome, current_pull_request, upsert
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.report.documents import Document
 from nyl.report.markdown.preview_comment import deployment_comment, removal_comment
@@ -78,15 +77,11 @@ def run_preview(
 
 
 def _current_request(inputs: ActionInputs, context: ActionsContext | None, process: Surroundings) -> PullRequest | None:
-    """Read the event's pull request again. One that lacks the required label counts as closed."""
     if context is None or (event := context.pull_request) is None:
         return None
     github = api_client(inputs.token, context, process)
     target = CommentTarget(checked_repository(event.repository), event.number)
-    request = current_pull_request(github, target)
-    if request.is_open and inputs.preview_label and not has_label(github, target, inputs.preview_label):
-        return structs.replace(request, is_open=False)
-    return request
+    return current_pull_request(github, target, inputs.preview_label)
 
 
 def _subcommand(
