@@ -4,6 +4,7 @@ import hashlib
 import os
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from textwrap import indent
 
@@ -120,6 +121,15 @@ def test_the_error_for_an_inaccessible_repository_names_the_setting(host: GitHos
         fetch(host, host.checkout(), host.add(MODULES), variables)
     assert fix in str(caught.value.diagnostic.fix)
     assert host.tokens(MODULES) <= {"expired-token"}
+
+
+def test_dependabots_check_names_the_secret_to_set(world: World, host: GitHost) -> None:
+    world.environment(state={"repository": {"repoURL": host.add("acme/state")}})
+    sha = world.write("nyl.toml", '[github]\ngit_token = "STATE_TOKEN"\n').commit()
+    runner = host.runner(replace(push(sha), actor="dependabot[bot]"))
+    run = runner.run_action(token=TOKEN, command="status", environment="dev")
+    assert run.failed
+    assert "`gh secret set STATE_TOKEN --app dependabot`" in run.text
 
 
 def test_a_push_with_a_read_only_token_names_the_permission(world: World, host: GitHost) -> None:

@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,6 +26,9 @@ from nyl.git.repository import Repository, project_url
 
 if TYPE_CHECKING:
     from git.cmd import Git
+
+TOKEN_SECRET = "NYL_ACTION_GIT_TOKEN_SECRET"
+"""The variable in which the Action passes `github.git_token`, the name of the secret that holds the token."""
 
 _SHA256_DIGITS = 64
 
@@ -81,6 +84,11 @@ def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
         if not (git_dir / "HEAD").exists():
             _create(project, location, git_dir, object_format, copy_from=cached)
     return Remote(_open(project, location, git_dir, object_format), location)
+
+
+def is_dependabot_run(environ: Mapping[str, str]) -> bool:
+    """Return whether Dependabot started this GitHub job, which then receives only Dependabot secrets."""
+    return environ.get("GITHUB_ACTOR") == "dependabot[bot]"
 
 
 class _Mirror(Remote):
@@ -212,12 +220,12 @@ def _remote_format(project: Repository, url: str, timeout: float) -> str:
 def _token_fix(project: Repository, url: str) -> str | None:
     if _other_repository_server(project, url) is None or not project.settings.rewrite(url).startswith("http"):
         return None
-    if project.gateway.variables.get("GITHUB_ACTOR") == "dependabot[bot]":
-        return (
-            "store a valid read-only token as a Dependabot secret, because Dependabot's runs receive no other secrets: "
-            "run `gh secret set NAME --app dependabot`, where NAME is the value of `github.git_token` in nyl.toml"
-        )
-    if project.gateway.variables.get(_TOKEN):
+    environ = project.gateway.variables
+    if is_dependabot_run(environ):
+        secret = environ.get(TOKEN_SECRET)
+        how = f"run `gh secret set {secret} --app dependabot`" if secret else "pass it with `github.git_token`"
+        return f"store a valid read-only token as a Dependabot secret, because this run receives no others; {how}"
+    if environ.get(_TOKEN):
         return f"check the URL, and that the token in `github.git_token` or {_TOKEN} has access and has not expired"
     return (
         "check the URL; for a private repository, store a token as a repository secret, set `github.git_token` in "

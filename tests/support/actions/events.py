@@ -19,6 +19,7 @@ class Event:
     base_ref: str = ""
     repository: str = REPOSITORY
     run_id: int = 4711
+    actor: str = "octocat"
 
     def context(self, server: str, api: str) -> dict[str, Any]:
         """Return the part of the `github` context that GitHub sends to a runner, given the URLs of GitHub."""
@@ -32,7 +33,7 @@ class Event:
             "base_ref": self.base_ref,
             "repository": self.repository,
             "repository_owner": self.repository.partition("/")[0],
-            "actor": "octocat",
+            "actor": self.actor,
             "actor_id": "583231",
             "run_id": str(self.run_id),
             "run_attempt": "1",
