@@ -16,7 +16,7 @@ def hint(line: CommandLine | Phrase, workflow: str, inputs: str, branch: str = "
     context = MarkdownContext(
         full_report="https://example.com/run",
         workflows={workflow: f"https://example.com/{workflow}.yml"},
-        operations=frozenset({"teardown"}),
+        operations=frozenset({"teardown", "deploy"}),
         workflow_inputs={workflow: frozenset(inputs.split())},
         branch=branch,
         release_branches={workflow: frozenset({"release"})},
@@ -50,6 +50,22 @@ def test_a_command_remains_if_its_workflow_lacks_an_input() -> None:
 def test_a_remaining_command_omits_the_jobs_files() -> None:
     line = command("reconcile", "dev", source="v1", plan="/tmp/report.json")
     assert hint(line, "nyl-reconcile", "") == "`nyl reconcile -e dev --source v1`"
+
+
+def test_another_commit_is_deployed_with_an_operation() -> None:
+    line = command("reconcile", "prod", source="abc")
+    assert hint(line, "nyl-operate", "operation environment revision reason") == (
+        "the `nyl-operate` workflow with `operation: deploy`, `environment: prod`, `revision: abc`, `reason: <text>`"
+    )
+    assert hint(line, "nyl-operate", "operation environment reason") == str(line)
+
+
+def test_the_fix_of_a_failed_plan_assumes_the_same_promotion() -> None:
+    failure = Diagnostic(Code.PLAN_FAILED, "", Sentence(command("plan", "prod")))
+    promotion = command("promote", path="release", state_revision="abc")
+    report = Report(ReportKind.PLAN, (EnvironmentReport("prod", diagnostics=(failure,), assumes=promotion),))
+    [shown] = for_workflows(report, MarkdownContext(full_report="https://example.com/run")).all_diagnostics
+    assert shown.fix == "`nyl plan -e prod --promote release --state-revision abc`"
 
 
 def test_a_workflow_is_started_from_the_release_branch() -> None:

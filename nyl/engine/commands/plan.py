@@ -288,6 +288,7 @@ class Planner(Struct, dict=True):
             replaces=survey.pausing.before.commit if prepared.source.override else None,
             unaffected=unaffected,
             awaits_promotion=_awaits_promotion(prepared),
+            has_source_override=prepared.source.override is not None,
         )
 
     def _unaffected(self, prepared: PreparedEnvironment, units: Iterable[UnitReport]) -> tuple[str, ...]:

@@ -525,6 +525,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan --source: the commit that is deployed now."""
     awaits_promotion: bool = False
     """plan: `source` is a pull request, which only a promotion would deploy here."""
+    has_source_override: bool = False
+    """plan: --source selected `source`. Used only for text."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

@@ -346,12 +346,13 @@ def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback
         message = f"The requested version is older than that of {promotion}. A rollback requires a reason."
         fix = Phrase("repeat the command with --reason TEXT", in_workflow="start the workflow again with a `reason`")
         return NylError(Code.PROMOTE_ROLLBACK, message, Sentence(fix))
+    listing = Sentence("from ", command("get states", path.from_environment))
     return NylError(
         Code.PROMOTE_ROLLBACK,
         f"Because {promotion} was a rollback, the next one requires an explicit version and a reason.",
         Sentence(
-            "choose a commit from ",
-            command("get states", path.from_environment),
+            "choose a commit ",
+            Phrase(listing, in_workflow=f"that {path.from_environment} has deployed"),
             ", then run ",
             command("promote", path=path.name, revision="COMMIT", reason="TEXT"),
         ),
@@ -397,7 +398,11 @@ def _no_evidence(search: Search) -> NylError:
         message = f"--state-revision {request.state_revision} does not identify a version of {source}."
     elif request.revision is not None:
         message = f"Environment {source} has no completely deployed version of source commit {request.revision}."
-        fix = Sentence(fix, ", and pass its source commit to --revision or the first column to --state-revision")
+        on_terminal = Sentence(
+            fix, ", and pass its source commit to --revision or the first column to --state-revision"
+        )
+        in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
+        fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
     else:
         newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
         message = f"Environment {source} has no completely deployed version{newer}."
@@ -422,9 +427,9 @@ def _refusal(search: Search, state: SettledState, choose: str) -> tuple[Code, st
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose)
     elif search.request.names_state and state.ended_at is not None:
-        fix = Sentence(
-            choose, ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
-        )
+        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        # The form of `nyl-promote` cannot waive evidence.
+        fix = Sentence(choose, Phrase(waive, in_workflow=""))
     elif state.ended_at is not None:
         fix = choose
     elif missing_evidence(state, Requirements(search.requirements.level), search.now):

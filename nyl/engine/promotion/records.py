@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import Sentence, command
+from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.prepare.states import States, declared_environment
@@ -126,8 +126,9 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
         yield warning(Code.PROMOTE_EVIDENCE_OVERRIDE, message, "omit --evidence to require them")
     if request.allows_rejected and promotion.overridden:
         reasons = enumerated(describe_rejection(each, source, record.source_commit) for each in promotion.overridden)
-        message = f"--allow-rejected promotes commit {record.source_commit[:12]} although {reasons}."
-        yield warning(Code.PROMOTE_EVIDENCE_OVERRIDE, message, "omit --allow-rejected to refuse it")
+        option = Phrase("--allow-rejected", in_workflow="`allow-rejected`")
+        message = Sentence(option, f" promotes commit {record.source_commit[:12]} although {reasons}.")
+        yield warning(Code.PROMOTE_EVIDENCE_OVERRIDE, message, Sentence("omit ", option, " to refuse it"))
     used = {(entry.scope, entry.name) for entry in record.ignored_attestations}
     for entry in request.ignored:
         if (entry.scope, entry.name) not in used:

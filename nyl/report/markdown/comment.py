@@ -29,6 +29,7 @@ from nyl.report.markdown.details import (
     checks_block,
     detail_blocks,
     is_tree,
+    source_arguments,
     tool_warnings_block,
     tree_blocks,
 )
@@ -453,7 +454,6 @@ def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], c
     options = [f"-e {shlex.quote(section.environment)}" for section in report.environments]
     if _needs_preview(report):
         options.append("--preview")
-    assumed = next((section.assumes for section in sections if section.assumes), None)
     # The snapshot of a working tree cannot be fetched.
     sources = {section.source for section in sections if section.worktree_source is None}
 
@@ -463,9 +463,8 @@ def _reproduce_commands(report: Report, sections: Sequence[EnvironmentReport], c
         head = shlex.quote(context.head)
         base = shlex.quote(context.base_branch)
         checkout = [f"git fetch origin {base} {head}", "git switch --detach FETCH_HEAD", f"git merge --no-edit {head}"]
-    elif assumed is not None:
-        options.append(f"--promote {assumed.values('path')[0]}")
-        options.append(f"--state-revision {assumed.values('state-revision')[0]}")
+    elif arguments := source_arguments(sections):
+        options.append(shlex.join(arguments))
     elif report.kind in (ReportKind.PLAN, ReportKind.VALIDATE) and len(sources) == 1:
         commit = shlex.quote(str(sources.pop()))
         checkout = [f"git fetch origin {commit}", f"git switch --detach {commit}"]

@@ -407,12 +407,18 @@ def _plan_command(sections: Sequence[EnvironmentReport], base_branch: str) -> st
         words += ["-e", section.environment]
     # This also plans a unit that waits for a producer, or whose environment has no state yet.
     words.append("--preview")
-    promotion = next((section.assumes for section in sections if section.assumes), None)
-    if base_branch:
-        words += ["--base", base_branch]
-    elif promotion:
-        words += ["--promote", promotion.values("path")[0], "--state-revision", promotion.values("state-revision")[0]]
+    words += ["--base", base_branch] if base_branch else source_arguments(sections)
     return shlex.join(words)
+
+
+def source_arguments(sections: Sequence[EnvironmentReport]) -> list[str]:
+    """Return the arguments of `nyl plan` that select the same version, if --promote or --source selected it."""
+    for section in sections:
+        if promotion := section.assumes:
+            return ["--promote", *promotion.values("path"), "--state-revision", *promotion.values("state-revision")]
+        if section.has_source_override and section.source:
+            return ["--source", section.source]
+    return []
 
 
 def _like_first(shared: SharedUnit) -> SharedUnit:

@@ -5,7 +5,7 @@ the GitHub environment. It remains only if no generated workflow can run it.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, UNSET_VARIABLES, CommandLine, Phrase, Sentence, map_parts
@@ -71,7 +71,8 @@ def for_workflows(report: Report, context: MarkdownContext) -> Report:
     commits = {each.environment: each.source for each in report.environments if each.source}
     chosen = {name: commits.get(name, revision) for name, revision in context.chosen_revisions.items()}
     context = replace(context, chosen_revisions=chosen)
-    hints = _Hints(context, redeploys, context.branch, is_teardown=report.kind is ReportKind.TEARDOWN)
+    assumes = {each.environment: each.assumes for each in report.environments if each.assumes}
+    hints = _Hints(context, redeploys, context.branch, is_teardown=report.kind is ReportKind.TEARDOWN, assumes=assumes)
     sections = tuple(map(hints.section, report.environments))
     return replace(report, environments=sections, diagnostics=tuple(map(hints.diagnostic, report.diagnostics)))
 
@@ -128,6 +129,8 @@ class _Hints:
     is_teardown: bool
     paused_commit: str | None = None
     """The commit at which the section's environment is paused."""
+    assumes: Mapping[str, CommandLine] = field(default_factory=dict)
+    """The promotion that each environment's plan assumes."""
 
     def section(self, section: EnvironmentReport) -> EnvironmentReport:
         units = tuple(map(self._unit, section.units))
@@ -159,7 +162,15 @@ class _Hints:
         if part.name in _DEPLOYING:
             part = part.with_options(source=self.context.chosen_revisions.get(part.environment))
         hints = replace(self, branch=part.branch or self.branch)
-        return hints.generated_workflow(part) or _for_terminal(part)
+        return hints.generated_workflow(part) or self._for_terminal(part)
+
+    def _for_terminal(self, line: CommandLine) -> CommandLine:
+        promotion = self.assumes.get(line.environment)
+        if promotion and line.name == "plan" and not line.options:
+            line = line.with_options(
+                promote=promotion.values("path"), state_revision=promotion.values("state-revision")
+            )
+        return replace(line, options=tuple(option for option in line.options if option[0] not in _JOB_FILES))
 
     def _in_preview_job(self, part: object) -> str | None:
         """`nyl preview up` deploys the reader's HEAD, and the hourly job retries a removal from the default branch."""
@@ -197,10 +208,15 @@ class _Hints:
             return self._deploy_revision(line, options - {"source"})
         if line.is_for_review and options <= {"unit", "preview"}:
             return self._summary(line.environment)
+        if line.name == "reconcile" and options == {"source"}:
+            return self._deploy_source(line, set())
         if line.name == "reconcile" and options <= _SCOPING:
             return self._deploy(line.environment)
         if line.name == "reconcile" and options <= _APPROVING | _SCOPING:
             return self._approve(line)
+        return self._matching_operation(line, options)
+
+    def _matching_operation(self, line: CommandLine, options: set[str]) -> str | None:
         operation = _OPERATIONS.get((line.name, *sorted(options - _OPERATE_INPUTS)))
         # The `nyl-operate` of an earlier release offers fewer operations.
         if operation is None or operation not in self.context.operations:
@@ -218,6 +234,9 @@ class _Hints:
             return self._deploy_revision(line, options)
         if line.is_for_review:
             return None
+        return self._deploy_source(line, options)
+
+    def _deploy_source(self, line: CommandLine, options: set[str]) -> str | None:
         context = replace(self.context, chosen_revisions={line.environment: line.values("source")[0]})
         return replace(self, context=context)._deploy_revision(line, options)
 
@@ -310,7 +329,3 @@ def _identifier(line: CommandLine) -> str:
         if digest:
             return digest
     return line.argument
-
-
-def _for_terminal(line: CommandLine) -> CommandLine:
-    return replace(line, options=tuple(option for option in line.options if option[0] not in _JOB_FILES))
