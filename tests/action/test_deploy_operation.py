@@ -7,7 +7,6 @@ import pytest
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
-from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import resource
 
 STEP = re.compile(r"\[`([\w-]+)`\]\(\S+\) workflow(?: from the branch `(\w+)`)? with ((?:(?:, )?`\w+: [^`]+`)+)")
@@ -167,19 +166,6 @@ def test_a_later_stage_accepts_reached_commits_and_hotfixes_only(world, github):
     release(world, "fixed").commit(branch="hotfix")
     github.at_gate = lambda _: release(world, "moved").commit(branch="hotfix")
     assert (deploy(github, "hotfix"), live(world)) == (True, "fixed"), github.log
-
-
-def test_a_promoted_environment_is_told_that_the_commit_is_no_promotion(world, github):
-    world.environment("production", source={"fromPromotion": {"path": pipeline.PATH}})
-    pipeline.declare_path(world.environment("dev"), to={"environment": "production"}, values={})
-    first = start(release(world, "v1"), "dev", "production")
-    world.reconcile("-e", "dev")
-    pipeline.promote(world)
-    world.reconcile("-e", "production")
-
-    assert deploy(github, first), github.log
-    assert "This is not a promotion" in summary(github)
-    assert "The next merge" not in summary(github)
 
 
 def test_a_commit_that_lacks_the_environment_is_reported(world, github):

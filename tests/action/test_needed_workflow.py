@@ -34,12 +34,19 @@ def github(world: World) -> Iterator[Hosting]:
 
 
 @pytest.mark.parametrize("separate", ["false", "true"])
-def test_failing_tests_stop_all_but_a_promoted_environment(promoting: World, github: Hosting, separate: str) -> None:
-    world = promoting.write(FILE, CI).write("nyl.toml", f"{NEEDS}separate_plans = {separate}\n")
+def test_only_a_tested_or_promoted_commit_is_deployed(promoting: World, github: Hosting, separate: str) -> None:
+    image = f"{promoting.tmp}/image"
+    build = CI.replace("broken", f"broken && touch {image}-$GITHUB_SHA")
+    world = promoting.write(FILE, build).write("nyl.toml", f"{NEEDS}separate_plans = {separate}\n")
+    world.unit("app", script=f"test -e {image}-$NYL_SOURCE_COMMIT", writes={"tag": "$NYL_SOURCE_COMMIT"})
     world.nyl("init", "--github")
     subprocess.run([tool("actionlint")], cwd=world.root, check=True)
     world.initialise("dev", "production")
+    built = world.git("rev-parse", "HEAD")
+    github.at_gate = lambda _: world.write("README.md", "A later merge, which has no image yet.").commit()
     assert (github.merge(), github.started[0], github.gates) == (True, "test", ["dev"])
+    assert world.nyl("get", "output", "app/tag", "-e", "dev").stdout.strip() == built
+    github.at_gate = lambda _: None
     world.nyl("attest", "-e", "dev", "--name", "qa", "--result", "pass")
     world.nyl("promote", "release")
 

@@ -46,13 +46,13 @@ class Hosting:
         """The checkout of the last job."""
         self._run_ids = count(1)
 
-    def propose(self, into: str = "main") -> bool:
+    def propose(self, into: str = "main", fork: str | None = None) -> bool:
         """Commit the working tree, open a pull request and plan it. Return whether the run passed."""
         base, head = self.world.git("rev-parse", "HEAD"), self.world.commit(push=False)
         request = Pull(len(self.api.pulls) + 1, head, merge_sha=head)
         self.api.pulls.append(request)
         self.world.git("push", "origin", f"{head}:refs/pull/{request.number}/merge")
-        event = pull_request(head, head=head, base=base, number=request.number, into=into)
+        event = pull_request(head, head=head, base=base, number=request.number, into=into, fork=fork)
         return self.finish(self._workflow_run(event).trigger("nyl-plan", "pull_request", into))
 
     def merge(self, into: str = "main") -> bool:
