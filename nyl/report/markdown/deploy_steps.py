@@ -28,7 +28,7 @@ def duration_note(environment: Environment, *, has_pause_alert: bool) -> str:
         return "" if has_pause_alert else f"This run does not pause automatic deployments. {NEXT_MERGE}"
     return (
         "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. A "
-        "plain reconcile deploys the promoted commit again. For a lasting rollback, use `nyl-promote`."
+        "plain reconcile deploys the promoted commit again. To return to an earlier promotion, use `nyl-promote`."
     )
 
 

@@ -183,11 +183,14 @@ def approval_hint(outcomes: Sequence[Outcome], workflow: str) -> Block | None:
     waiting = [each for each in outcomes if any(map(_needs_approval, _affected_units(each)))]
     if not waiting:
         return None
-    if workflow:
-        how = f"the {linked(code(workflow_name(workflow)), workflow)} workflow"
+    needed = f"Some changes in {code_list(environments_of(waiting))} need approval"
+    if not workflow:
+        hint = f"{needed} with the `approve` or `allow-teardown` input of the workflow that deploys them."
+    elif any(each.section.assumes or each.section.awaits_promotion for each in waiting):
+        # Until the promotion is recorded, that workflow deploys the previous one, which may have been rolled back.
+        hint = f"{needed}. If the run that deploys them stops, its summary shows how to approve them."
     else:
-        how = "the `approve` or `allow-teardown` input of the workflow that deploys them"
-    hint = f"Some changes in {code_list(environments_of(waiting))} need approval with {how}."
+        hint = f"{needed} with the {linked(code(workflow_name(workflow)), workflow)} workflow."
     if workflow and any(map(_has_manual_unit, waiting)):
         hint += " If the environment has required reviewers, their review approves its manual units."
     return Block(Rank.APPROVALS, lambda: hint, Part.DIGESTS, 0)

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.references import Edge, UnitGraph
@@ -70,6 +71,17 @@ def test_units_of_several_environments_are_approved_by_their_whole_names() -> No
     waiting = unit("a", Action.AWAIT_APPROVAL, changes="+ bucket", change_digest=DIGEST, stop=PLAN_APPROVAL)
     report = Report(ReportKind.PLAN, (section(waiting), section(waiting, environment="infra")))
     assert f"--approve infra/a={DIGEST}" in markdown_text(report, NOWHERE)
+
+
+@pytest.mark.parametrize(
+    "unpromoted", [{}, {"awaits_promotion": True}, {"assumes": command("promote", path="release", state_revision="a")}]
+)
+def test_the_approval_workflow_is_offered_only_if_it_would_deploy_the_planned_commit(unpromoted) -> None:
+    waiting = replace(section(unit("a", Action.AWAIT_APPROVAL, stop=MANUAL_APPROVAL)), **unpromoted)
+    context = replace(THERE, approve_workflow="https://example.com/nyl-approve.yml")
+    text = markdown_text(Report(ReportKind.PLAN, (waiting,)), context)
+    assert "need approval" in text
+    assert ("nyl-approve" in text) == (not unpromoted)
 
 
 def test_no_approval_is_offered_of_a_change_that_is_not_shown() -> None:
