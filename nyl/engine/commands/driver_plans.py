@@ -287,7 +287,7 @@ def source_error(executor: "UnitExecutor", prepared: PreparedEnvironment, name: 
     if workspace.cancelled() or not validates_source(unit.driver):
         return None
     workspace.progress(executor.environment, f"validating {name}")
-    spec = _without_references(unit)
+    spec = _without_unknown_values(unit)
     error: Failed | None = None
 
     def validate(context: "UnitContext") -> None:
@@ -329,12 +329,15 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project, last=receipt)
 
 
-def _without_references(unit: CheckedUnit) -> Mapping[str, Any]:
+def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
+    """Omit each variable that contains a reference. The rest of its value could have the wrong type."""
     spec = unit.rendered.spec
     unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
-    for field in (*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields):
-        if any(pointers.lies_in(pointer, field) for pointer in unresolved):
-            spec = pointers.replace(spec, field, {})
+    unknown = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
+    for field in unknown.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
+        entries = {} if field in unresolved else pointers.get(spec, field)
+        known = {name: value for name, value in entries.items() if pointers.join(field, name) not in unknown}
+        spec = pointers.replace(spec, field, known)
     return spec
 
 

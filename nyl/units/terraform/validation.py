@@ -1,6 +1,7 @@
 """Find a module's own errors, which neither credentials nor another unit's results would fix."""
 
 import json
+import re
 from contextlib import suppress
 from typing import Any
 
@@ -23,12 +24,13 @@ _NEEDS_FILE = ("Invalid function argument", "Error in function call", "Invalid a
 """Errors that a missing file causes, such as an archive or a kubeconfig."""
 _TEMPLATE_ERROR = "vars map does not contain key"
 """A template that exists uses a variable that `templatefile` does not pass."""
-_INIT_ERRORS = (
-    "Unreadable module directory",
-    "does not match configured version constraint",
-    "no available releases match",
+_INIT_ERRORS = re.compile(
+    r"Unreadable module directory"
+    r'|(Unsupported|Missing required) argument on [^,]+, in module "'
+    r"|does not match configured version constraint"
+    r"|no available releases match"
 )
-"""A missing local module and conflicting provider versions. `validate` reports them like private ones."""
+"""An invalid module call and conflicting provider versions. `validate` reports them like private ones."""
 _TEST_FILES = (".tftest.hcl", ".tftest.json", ".tofutest.hcl", ".tofutest.json")
 """`validate` reads these, but a plan does not."""
 
@@ -88,7 +90,7 @@ def _init_error(workdir: Workdir) -> Failed | None:
     except TerraformError as error:
         failed = error.without_effect
         unwrapped = " ".join(failed.detail.split())
-        if any(text in unwrapped for text in _INIT_ERRORS):
+        if _INIT_ERRORS.search(unwrapped):
             return replace(failed, category=FailureCategory.START)
     return None
 

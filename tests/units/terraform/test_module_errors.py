@@ -43,9 +43,9 @@ def world(tmp_path: Path) -> World:
     return World(tmp_path).environment()
 
 
-def root(world: World, name: str, text: str = "", **spec: object) -> World:
+def root(world: World, name: str, text: str = "", kind: str = "OpenTofu", **spec: object) -> World:
     backend = f'terraform {{\n  backend "local" {{ path = "{world.tmp}/{name}.tfstate" }}\n}}\n'
-    unit = resource("units.gitops.nyl/v1", "OpenTofu", name, {"source": {"path": name}} | spec)
+    unit = resource("units.gitops.nyl/v1", kind, name, {"source": {"path": name}} | spec)
     return world.write(f"{name}/main.tf", backend + text).write(f"units/{name}.yaml", unit)
 
 
@@ -80,6 +80,24 @@ def test_a_module_with_unknown_inputs_is_validated_only_in_a_pull_request(world)
     assert "the module is invalid: Reference to undeclared input variable" in check(world, exits=1)
     world.git("push", "-q", "origin", "main")
     world.plan("-e", "dev", "--preview", exits=2)
+
+
+@pytest.mark.tools
+def test_terraform_rejects_a_module_call_with_a_misspelled_argument(world):
+    tools.terraform()
+    world.unit("release", writes={"tag": "1"}).write("db/main.tf", 'variable "size" { default = 1 }\n').commit()
+    call = 'variable "tag" {}\nmodule "db" {\n  source = "../db"\n  szie = 2\n}\n'
+    root(world, "app", call, kind="Terraform", variables={"tag": from_unit("release", "tag")})
+    assert "Unsupported argument" in check(world, exits=1)
+
+
+@pytest.mark.tools
+def test_validation_keeps_the_literal_values_beside_a_reference(world):
+    world.unit("release", writes={"tag": "1"}).commit()
+    env = {"values": {"LOCALS": "locals { size = 1 }", "TAG": from_unit("release", "tag")}}
+    prepare = 'echo "$LOCALS" > app/locals.tf'
+    root(world, "app", 'output "size" { value = local.size }\n', env=env, prepare=prepare, files=["app/*"])
+    check(world, exits=2)
 
 
 @pytest.mark.tools
