@@ -319,7 +319,7 @@ def _section(
         for outcome in group:
             yield approval_block(outcome, qualified=not is_one)
     elif not _action_explains_approvals(kind, context):
-        yield approval_hint(group, approve_url(context))
+        yield approval_hint(group, approve_url(context), is_pull_request=bool(context.head))
     yield from detail_blocks(*remaining, base_branch=_planned_base(report, context))
     yield warning_block(diagnostics)
 

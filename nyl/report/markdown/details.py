@@ -178,7 +178,7 @@ def approval_block(outcome: Outcome, *, qualified: bool, workflow: str = "") -> 
     return Block(Rank.APPROVALS, lambda: text, Part.DIGESTS, len(approvals))
 
 
-def approval_hint(outcomes: Sequence[Outcome], workflow: str) -> Block | None:
+def approval_hint(outcomes: Sequence[Outcome], workflow: str, *, is_pull_request: bool = False) -> Block | None:
     """Refer to the `workflow` at that URL if a unit waits for an approval, or to the action's inputs without one."""
     waiting = [each for each in outcomes if any(map(_needs_approval, _affected_units(each)))]
     if not waiting:
@@ -190,7 +190,8 @@ def approval_hint(outcomes: Sequence[Outcome], workflow: str) -> Block | None:
         # Until the promotion is recorded, that workflow deploys the previous one, which may have been rolled back.
         hint = f"{needed}. If the run that deploys them stops, its summary shows how to approve them."
     else:
-        hint = f"{needed} with the {linked(code(workflow_name(workflow)), workflow)} workflow."
+        when = " after the merge" if is_pull_request else ""
+        hint = f"{needed} with the {linked(code(workflow_name(workflow)), workflow)} workflow{when}."
     if workflow and any(map(_has_manual_unit, waiting)):
         hint += " If the environment has required reviewers, their review approves its manual units."
     return Block(Rank.APPROVALS, lambda: hint, Part.DIGESTS, 0)

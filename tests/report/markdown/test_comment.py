@@ -81,7 +81,7 @@ def test_the_approval_workflow_is_offered_only_if_it_would_deploy_the_planned_co
     context = replace(THERE, approve_workflow="https://example.com/nyl-approve.yml")
     text = markdown_text(Report(ReportKind.PLAN, (waiting,)), context)
     assert "need approval" in text
-    assert ("nyl-approve" in text) == (not unpromoted)
+    assert ("nyl-approve" in text) == ("workflow after the merge" in text) == (not unpromoted)
 
 
 def test_no_approval_is_offered_of_a_change_that_is_not_shown() -> None:
