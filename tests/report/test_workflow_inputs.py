@@ -6,6 +6,7 @@ from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
+from nyl.engine.rules.pauses import APPROVE_JOB
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
 
@@ -78,3 +79,8 @@ def test_a_workflow_is_started_from_the_release_branch() -> None:
 def test_a_rollback_mentions_plan_only_if_its_workflow_has_it() -> None:
     assert "select `plan-only`" in hint(REVIEW_SCRIPTS, "nyl-promote", "path plan-only")
     assert hint(REVIEW_SCRIPTS, "nyl-promote", "path").startswith("cancel the run")
+
+
+def test_a_pause_is_ended_in_a_terminal_if_no_workflow_approves() -> None:
+    assert "summary explains" in hint(APPROVE_JOB, "nyl-approve", "environment")
+    assert "`nyl reconcile`" in hint(APPROVE_JOB, "nyl-plan", "")

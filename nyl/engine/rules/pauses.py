@@ -20,6 +20,8 @@ from nyl.state.model.documents import DesiredUnit, Pause, SourceOverride
 
 IS_PAUSED = Phrase("Workflows that set `on-pause` are paused, but any other reconcile still deploys.")
 """A job's report replaces this sentence if the repository's workflows ignore a pause."""
+APPROVE_JOB = Phrase("approve it as that job's summary explains")
+"""A job's report replaces this advice if the repository has no workflow for approvals."""
 AFTER_PAUSE = "the environment was rolled back, so leave this until you deploy a fix or a revert"
 """The fix for work that only the rolled-back source has."""
 
@@ -159,9 +161,9 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     step = source_step(environment.source)
     if environment.source.promotion_path:
         return f"{step}, and deploy that promotion"
-    approval = "; if its job stops, approve it as that job's summary explains"
+    approval = Sentence("; if its job stops, ", APPROVE_JOB)
     if is_plan:
-        approval += "; a required reviewer who approves this deployment also ends the rollback"
+        approval = Sentence(approval, "; a required reviewer who approves this deployment also ends the rollback")
     reconcile = command("reconcile", environment.name)
     return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
 

@@ -13,7 +13,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import EnvironmentReport, Incident, Report, ReportKind, UnitReport
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.pauses import IS_PAUSED
+from nyl.engine.rules.pauses import APPROVE_JOB, IS_PAUSED
 from nyl.report.markdown.budget import MarkdownContext, linked
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
@@ -151,6 +151,8 @@ class _Hints:
     def _part(self, part: object) -> object:
         if part == IS_PAUSED and self.context.ignores_pauses:
             return "These workflows still deploy every merge. To pause them, run `nyl update github`."
+        if part == APPROVE_JOB and not approve_url(self.context):
+            return "deploy it with `nyl reconcile` in a terminal"
         if part == REVIEW_SCRIPTS and not has_plan_only(self.context, "nyl-promote"):
             return "cancel the run before it deploys if a script must not run again"
         if isinstance(part, Phrase) and part.in_workflow is not None:
