@@ -168,7 +168,7 @@ class Previews(Struct):
         """Preview the marked units, producers first. Raises NYL-RUN-CANCELLED."""
         units = self.survey.prepared.units
         needs = {name: units[name].needs for name, row in self.rows.items() if row.may_run and name not in skipped}
-        if not (needs or self.mocked):
+        if not (needs or self.mocked or self._blocked_modules()):
             return
         from nyl.engine.execution.executor import open_executor
 
@@ -197,7 +197,7 @@ class Previews(Struct):
     def _own_errors(self, executor: "UnitExecutor") -> Job[dict[str, Failed]]:
         """Return the errors that no producer could fix, for the units that a pull request edits."""
         unplanned = (name for name, row in self.rows.items() if row.may_run and row.plan_error is not None)
-        failures = {name: self.failures.get(name) for name in unplanned}
+        failures = {name: self.failures.get(name) for name in (*unplanned, *self._blocked_modules())}
         failures.update((name, _NEEDS_MOCKS) for name in self.rows if name in self.mocked)
         if not failures:
             return {}
@@ -215,6 +215,15 @@ class Previews(Struct):
             lambda name, each: partial(source_error, each, prepared, name), undecided
         )
         return errors | {name: error for name, error in found.items() if error is not None}
+
+    def _blocked_modules(self) -> list[str]:
+        """Return a pull request's Terraform units that get no preview, as when they await a promotion."""
+        prepared = self.survey.prepared
+        if not prepared.source.is_proposal:
+            return []
+        modules = (name for name, unit in prepared.units.items() if is_terraform(unit.rendered))
+        rows = (self.rows[name] for name in modules if name in self.rows)
+        return [row.unit for row in rows if row.verdict is Action.BLOCKED and not row.may_run]
 
     def _inputs_may_change(self, name: str) -> bool:
         awaits_promotion = bool(self.survey.promotions.missing(self.survey.prepared.units[name]))

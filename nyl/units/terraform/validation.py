@@ -26,7 +26,7 @@ _TEMPLATE_ERROR = "vars map does not contain key"
 """A template that exists uses a variable that `templatefile` does not pass."""
 _INIT_ERRORS = re.compile(
     r"Unreadable module directory"
-    r'|(Unsupported|Missing required) argument on [^,]+, in module "'
+    r"|(Unsupported argument|Missing required argument|Extraneous JSON object property) on [^,]+, in module\b"
     r"|does not match configured version constraint"
     r"|no available releases match"
 )

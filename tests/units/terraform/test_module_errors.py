@@ -83,6 +83,14 @@ def test_a_module_with_unknown_inputs_is_validated_only_in_a_pull_request(world)
 
 
 @pytest.mark.tools
+def test_a_module_is_validated_although_its_producer_cannot_run(world):
+    root(world.unit("release"), "app", TYPO, dependsOn=["release"]).initialise()
+    world.nyl("hold", "-e", "dev", "--unit", "release", "--reason", "Freeze")
+    check(world.write("README.md", ""), exits=2)
+    assert "the module is invalid" in check(world.write("app/more.tf", "locals {}\n"), exits=1)
+
+
+@pytest.mark.tools
 def test_terraform_rejects_a_module_call_with_a_misspelled_argument(world):
     tools.terraform()
     world.unit("release", writes={"tag": "1"}).write("db/main.tf", 'variable "size" { default = 1 }\n').commit()
