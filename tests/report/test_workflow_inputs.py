@@ -83,4 +83,4 @@ def test_a_rollback_mentions_plan_only_if_its_workflow_has_it() -> None:
 
 def test_a_pause_is_ended_in_a_terminal_if_no_workflow_approves() -> None:
     assert "summary explains" in hint(APPROVE_JOB, "nyl-approve", "environment")
-    assert "`nyl reconcile`" in hint(APPROVE_JOB, "nyl-plan", "")
+    assert "pull the merged commit" in hint(APPROVE_JOB, "nyl-plan", "")

@@ -286,8 +286,11 @@ def source_error(executor: "UnitExecutor", prepared: PreparedEnvironment, name: 
     workspace = executor.invocation.workspace
     if workspace.cancelled() or not validates_source(unit.driver):
         return None
-    workspace.progress(executor.environment, f"validating {name}")
     spec = _without_unknown_values(unit)
+    generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
+    if generates_files and spec.get("env") != unit.rendered.spec.get("env"):
+        return None  # Without one of its environment variables, it could generate an invalid module.
+    workspace.progress(executor.environment, f"validating {name}")
     error: Failed | None = None
 
     def validate(context: "UnitContext") -> None:

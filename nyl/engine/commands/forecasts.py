@@ -223,7 +223,7 @@ class Previews(Struct):
             return []
         modules = (name for name, unit in prepared.units.items() if is_terraform(unit.rendered))
         rows = (self.rows[name] for name in modules if name in self.rows)
-        return [row.unit for row in rows if row.verdict is Action.BLOCKED and not row.may_run]
+        return [row.unit for row in rows if row.verdict in (Action.BLOCKED, Action.HELD) and not row.may_run]
 
     def _inputs_may_change(self, name: str) -> bool:
         awaits_promotion = bool(self.survey.promotions.missing(self.survey.prepared.units[name]))

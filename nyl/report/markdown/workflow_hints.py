@@ -152,7 +152,7 @@ class _Hints:
         if part == IS_PAUSED and self.context.ignores_pauses:
             return "These workflows still deploy every merge. To pause them, run `nyl update github`."
         if part == APPROVE_JOB and not approve_url(self.context):
-            return "deploy it with `nyl reconcile` in a terminal"
+            return "pull the merged commit, and then reconcile this environment from a terminal"
         if part == REVIEW_SCRIPTS and not has_plan_only(self.context, "nyl-promote"):
             return "cancel the run before it deploys if a script must not run again"
         if isinstance(part, Phrase) and part.in_workflow is not None:

@@ -83,9 +83,10 @@ def test_a_module_with_unknown_inputs_is_validated_only_in_a_pull_request(world)
 
 
 @pytest.mark.tools
-def test_a_module_is_validated_although_its_producer_cannot_run(world):
+@pytest.mark.parametrize("held", ["release", "app"])
+def test_a_module_is_validated_although_it_cannot_run(world, held):
     root(world.unit("release"), "app", TYPO, dependsOn=["release"]).initialise()
-    world.nyl("hold", "-e", "dev", "--unit", "release", "--reason", "Freeze")
+    world.nyl("hold", "-e", "dev", "--unit", held, "--reason", "Freeze")
     check(world.write("README.md", ""), exits=2)
     assert "the module is invalid" in check(world.write("app/more.tf", "locals {}\n"), exits=1)
 
@@ -100,11 +101,18 @@ def test_terraform_rejects_a_module_call_with_a_misspelled_argument(world):
 
 
 @pytest.mark.tools
-def test_validation_keeps_the_literal_values_beside_a_reference(world):
+def test_validation_keeps_the_literal_variables_beside_a_reference(world):
+    world.unit("release", writes={"tag": "1"}).write("app/db/main.tf", TYPO).commit()
+    call = 'variable "tag" {}\nvariable "name" {}\nmodule "db" { source = "./${var.name}" }\n'
+    root(world, "app", call, variables={"name": "db", "tag": from_unit("release", "tag")})
+    assert "the module is invalid: Reference to undeclared input variable" in check(world, exits=1)
+
+
+@pytest.mark.tools
+def test_a_module_that_is_generated_from_an_unknown_value_is_not_validated(world):
     world.unit("release", writes={"tag": "1"}).commit()
-    env = {"values": {"LOCALS": "locals { size = 1 }", "TAG": from_unit("release", "tag")}}
-    prepare = 'echo "$LOCALS" > app/locals.tf'
-    root(world, "app", 'output "size" { value = local.size }\n', env=env, prepare=prepare, files=["app/*"])
+    prepare = 'echo "locals { tag = $TAG }" > app/locals.tf'
+    root(world, "app", env={"values": {"TAG": from_unit("release", "tag")}}, prepare=prepare, files=["app/*"])
     check(world, exits=2)
 
 
