@@ -98,7 +98,8 @@ class Oracle:
         """Check a run that shows the commit as deployed."""
         wrong = difference(commit.resources, self.live[environment].resources)
         self._check(Check.GREEN, set(wrong.values()) <= {DRIFTED}, f"{environment} has {wrong}")
-        if not is_chosen:
+        is_old_run = self._released[environment].is_after(commit)
+        if not (is_chosen or is_old_run):
             self._may_be_paused.discard(environment)
 
     def merge_failed(self, commit: Commit) -> None:

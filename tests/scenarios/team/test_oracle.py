@@ -167,8 +167,9 @@ def test_an_approved_merge_must_not_stop(oracle, comment, expected):
     assert violated(oracle) == expected
 
 
-def test_a_rollback_may_stop_merges_until_an_ordinary_run_passes(oracle):
+def test_a_rollback_may_stop_merges_until_a_newer_run_passes(oracle):
     roll_back_release(oracle)
+    oracle.passed("dev", FIRST)
     oracle.merge_failed(FIX)
     assert violated(oracle) == ""
 
