@@ -23,13 +23,22 @@ def test_jobs_write_reports_and_the_hook_rejects_a_typo(tmp_path: Path) -> None:
     assert json.loads((tmp_path / "project/report.json").read_text())["kind"] == "ReconcileReport"
 
 
-def test_custom_workflow_deploys_a_push(tmp_path: Path) -> None:
+def test_custom_workflow_deploys_a_push_until_a_rollback(tmp_path: Path) -> None:
     workflow = tmp_path / "deploy.yml"
     workflow.write_text(code_block("docs/integrations/action.md", "on:\n"))
     world = World(tmp_path).environment().unit("app")
-    world.initialise()
+    good = world.initialise().git("rev-parse", "HEAD")
     with serve_git_host(world) as host:
-        runner = host.runner(push(world.git("rev-parse", "HEAD")), actions={"OWNER/nyl": ACTION}, is_forked=True)
-        run = runner.run_job(workflow, "deploy", token=TOKEN)
-    assert not run.failed, run.text
-    assert [run.step(name).outputs["result"] for name in ("plan", "reconcile")] == ["changes", "clean"]
+
+        def deploy(commit):
+            runner = host.runner(push(commit), actions={"OWNER/nyl": ACTION}, is_forked=True)
+            return runner.run_job(workflow, "deploy", token=TOKEN)
+
+        run = deploy(world.unit("app", arguments=["broken"]).commit())
+        assert not run.failed, run.text
+        assert [run.step(name).outputs["result"] for name in ("plan", "reconcile")] == ["changes", "clean"]
+
+        world.reconcile("--source", good)
+        run = deploy(world.write("README.md", "").commit())
+        assert run.failed
+        assert "pull the merged commit" in run.step("reconcile").summary

@@ -6,7 +6,7 @@ import pytest
 
 from nyl.units.terraform.validation import is_module_error
 from tests.support import tools
-from tests.support.worlds import terragrunt
+from tests.support.worlds import pipeline, terragrunt
 from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.world import World
 
@@ -43,9 +43,9 @@ def world(tmp_path: Path) -> World:
     return World(tmp_path).environment()
 
 
-def root(world: World, name: str, text: str = "", kind: str = "OpenTofu", **spec: object) -> World:
+def root(world, name, text="", kind="OpenTofu", labels=None, **spec):
     backend = f'terraform {{\n  backend "local" {{ path = "{world.tmp}/{name}.tfstate" }}\n}}\n'
-    unit = resource("units.gitops.nyl/v1", kind, name, {"source": {"path": name}} | spec)
+    unit = resource("units.gitops.nyl/v1", kind, name, {"source": {"path": name}} | spec, labels)
     return world.write(f"{name}/main.tf", backend + text).write(f"units/{name}.yaml", unit)
 
 
@@ -92,12 +92,29 @@ def test_a_module_is_validated_although_it_cannot_run(world, held):
 
 
 @pytest.mark.tools
-def test_terraform_rejects_a_module_call_with_a_misspelled_argument(world):
+def test_a_module_is_validated_although_it_awaits_a_promoted_value(world):
+    pipeline.settled(world)
+    values = {"tag": {"fromPromotion": {"path": pipeline.PATH, "value": "image"}}}
+    pipeline.declare_path(world, planPullRequests=True).commit()
+    root(world, "db", 'variable "tag" {}\n' + TYPO, labels={"in": "staging"}, variables=values).commit(push=False)
+    assert "the module is invalid" in world.plan("-e", "staging", "--preview", "--base", "main", exits=1).stdout
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("file", "call", "error"),
+    [
+        ("db.tf", 'module "db" {\n  source = "../db"\n  size = 1\n  szie = 2\n}\n', "Unsupported argument"),
+        ("db.tf", 'module "db" { source = "../db" }\n', "Missing required argument"),
+        ("db.tf.json", '{"module": {"db": {"source": "../db", "size": 1, "szie": 2}}}', "Extraneous JSON"),
+    ],
+    ids=["misspelled", "missing", "json"],
+)
+def test_terraform_rejects_an_invalid_module_call(world, file, call, error):
     tools.terraform()
-    world.unit("release", writes={"tag": "1"}).write("db/main.tf", 'variable "size" { default = 1 }\n').commit()
-    call = 'variable "tag" {}\nmodule "db" {\n  source = "../db"\n  szie = 2\n}\n'
-    root(world, "app", call, kind="Terraform", variables={"tag": from_unit("release", "tag")})
-    assert "Unsupported argument" in check(world, exits=1)
+    world.unit("release", writes={"tag": "1"}).write("db/main.tf", 'variable "size" {}\n').commit()
+    root(world, "app", 'variable "tag" {}\n', kind="Terraform", variables={"tag": from_unit("release", "tag")})
+    assert error in check(world.write(f"app/{file}", call), exits=1)
 
 
 @pytest.mark.tools
@@ -155,3 +172,12 @@ def test_a_module_that_a_hook_may_complete_is_not_validated(stacks):
     owner = {"owner": from_unit("release", "tag")}
     terragrunt.declare(stacks, "dev/app", terragrunt.stack("a", blocks=hook), variables=owner)
     check(stacks.write("module/more.tf", TYPO), exits=2)
+
+
+@pytest.mark.tools
+def test_a_module_that_terragrunt_generates_from_an_unknown_value_is_not_validated(stacks):
+    block = 'generate "tag" {\npath = "t.tf"\nif_exists = "skip"\ncontents = "locals { t = ${get_env("TAG", "")} }"\n}'
+    stacks.unit("release", writes={"tag": "1"}).commit()
+    env = {"values": {"TAG": from_unit("release", "tag")}}
+    terragrunt.declare(stacks, "dev/app", terragrunt.stack("a", blocks=block), env=env)
+    check(stacks, exits=2)
