@@ -3,12 +3,15 @@
 import pytest
 
 from nyl.core.clock import SystemClock
-from nyl.engine.commands.pending_destructions import shared_destructions
+from nyl.engine.commands.pending_destructions import shared_destructions, with_pending_destructions
 from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
+from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.prepare.workspace import Workspace
-from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
+from nyl.units.terraform.driver import TerraformDriver
+from tests.engine.builders import KEY
 from tests.support import tools
 from tests.support.worlds.declarations import from_unit, resource
 
@@ -73,3 +76,34 @@ def test_the_base_is_planned_only_for_a_destruction_in_a_unit_that_has_work_ther
     world.write("disk/typo.tf", "locals { a = var.unknown }\n").commit()
     assert propose(world.remove("disk/typo.tf")) == ([], 2)
     assert propose(world.write("sizes/main.tf", SIZES % 4)) == ([], 0)
+
+
+REPLACEMENT = changes("replace disk.a")
+
+
+@pytest.fixture
+def base(world, monkeypatch):
+    """A base branch with the unit `disk`. All its plans are REPLACEMENT, so no tool is needed."""
+    monkeypatch.setattr(TerraformDriver, "plan", lambda *_: Planned("Plan", KEY, resources=REPLACEMENT))
+    declare(world, "disk").write("disk/main.tf", BACKEND).environment().commit()
+    return world
+
+
+def planned(name, kind="OpenTofu", verdict=Action.EXECUTE, resources=REPLACEMENT, **fields):
+    return UnitReport(name, kind, verdict, resources=resources, **fields)
+
+
+def pending_units(world, **plans):
+    """Commit a pull request with the given plan for each environment. Return the units with pending destructions."""
+    base = world.git("rev-parse", "HEAD")
+    source = world.commit(push=False)
+    sections = tuple(EnvironmentReport(name, rows, source=source, base_source=base) for name, rows in plans.items())
+    workspace = Workspace.open(world.root, world.environ, SystemClock(), lambda _: None)
+    report = with_pending_destructions(workspace, Report(ReportKind.PLAN, sections), base, concurrency=1)
+    return [f"{each.environment}/{row.unit}" for each in report.environments for row in each.units if row.pending]
+
+
+def test_renaming_a_unit_leaves_its_destruction_pending(base):
+    base.remove("units/disk.yaml")
+    declare(base, "volume", source={"path": "disk"}, movedFrom="disk")
+    assert pending_units(base, dev=[planned("volume", moved_from="disk")]) == ["dev/volume"]
