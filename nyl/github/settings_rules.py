@@ -65,29 +65,37 @@ def trigger_problems(repository: RepositoryFacts, branch: str | None, remote: st
 
 
 def missing_environment(
-    repository: RepositoryFacts, name: str, *, production: bool, release_branch: str | None = None
+    repository: RepositoryFacts, name: str, *, production: bool, promoted: bool, release_branch: str | None = None
 ) -> Diagnostic:
     """Report a missing environment, which is an error only for production."""
     branch = release_branch or repository.default_branch
+    protection = f"{branch} as the only branch"
+    if not promoted:
+        protection = f"required reviewers and {protection}"
     return Diagnostic(
         Code.GITHUB_SETTING,
         f"The GitHub environment {name} does not exist, so the first deployment creates it without protection.",
-        f"create it at {repository.html_url}/settings/environments"
-        + (f", with required reviewers and {branch} as the only branch" if production else ""),
+        f"create it at {repository.html_url}/settings/environments" + (f", with {protection}" if production else ""),
         Severity.ERROR if production else Severity.WARNING,
     )
 
 
-def reviewer_problems(repository: RepositoryFacts, environment: DeploymentEnvironment) -> Iterator[Diagnostic]:
+def reviewer_problems(
+    repository: RepositoryFacts, environment: DeploymentEnvironment, *, promoted: bool
+) -> Iterator[Diagnostic]:
     """Check a production environment's reviewers. Most plans do not offer them for private repositories."""
     name = environment.name
     where = _environment_page(repository, environment)
     rule = next((rule for rule in environment.protection_rules if rule.reviewers), None)
+    if rule is None and promoted:
+        # A promotion is the guide's alternative to reviewers, whom a sole owner or a private repository may not have.
+        return
     if rule is None:
         yield Diagnostic(
             Code.GITHUB_SETTING,
             f"The environment {name} has no required reviewers.",
-            f"select `Required reviewers` {where}" + ("; this needs GitHub Enterprise" if repository.private else ""),
+            f"select `Required reviewers` {where}, or promote to it with `source.fromPromotion`"
+            + ("; reviewers need GitHub Enterprise" if repository.private else ""),
             Severity.WARNING if repository.private else Severity.ERROR,
         )
         return
@@ -141,7 +149,7 @@ def missing_preview_environment(repository: RepositoryFacts, name: str) -> Diagn
 
 
 def preview_problems(repository: RepositoryFacts, environment: DeploymentEnvironment) -> Iterator[Diagnostic]:
-    """Check that the preview jobs can run unattended, for pull requests and hourly."""
+    """Check that the preview jobs can run unattended, for pull requests and on a schedule."""
     name = environment.name
     where = _environment_page(repository, environment)
     if any(rule.reviewers for rule in environment.protection_rules):

@@ -12,6 +12,7 @@ from tests.support.process.processes import Invocation
 from tests.support.servers.github_faults import Fault, missing, read_only
 from tests.support.servers.github_server import TOKEN, GitHubServer, serve_github
 from tests.support.servers.github_settings import STATE_BRANCHES, UNPROTECTED, environments, recommended_settings, rules
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
 Check = Callable[..., Invocation]
@@ -109,6 +110,26 @@ def test_unprotected_and_missing_environments_are_reported(world: World, check: 
     text = check(changed | protected | {"environments": environments(reviewers=False, limited=False)}, 2).stderr
     for expected in ("prod-eu does not exist", "no required reviewers", "Every branch can deploy to Production"):
         assert expected in text
+
+
+@pytest.mark.parametrize(
+    ("listed", "exits", "expected"),
+    [
+        (environments(reviewers=False), 0, "no problems found"),
+        (environments(reviewers=False, limited=False), 2, "Every branch can deploy to Production"),
+        (environments(strict=False), 2, "Reviewers can approve their own deployments"),
+        ({"total_count": 0, "environments": []}, 2, ", with main as the only branch"),
+    ],
+)
+def test_a_promotion_replaces_only_the_required_reviewers(world, check, listed, exits, expected):
+    path = {"from": {"environment": "dev"}, "to": {"environment": "production"}}
+    world.write("release.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
+    world.environment("production", source={"fromPromotion": {"path": "release"}})
+
+    result = check({"environments": listed}, exits)
+
+    assert expected in result.stdout + result.stderr
+    assert "required reviewers" not in result.stderr
 
 
 @pytest.mark.slow

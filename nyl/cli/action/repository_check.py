@@ -60,7 +60,8 @@ def check_repository(workspace: Workspace, repository: str | None, server_url: s
         problems.append(rules.missing_features(facts))
     else:
         preview_secrets = settings.preview.secrets if (workspace.root / PREVIEW_WORKFLOW).exists() else None
-        problems += _environment_problems(reader, facts, branches, production, preview_secrets)
+        promoted = [name for name in names if project.environments[name].source.promotion_path]
+        problems += _environment_problems(reader, facts, branches, production, promoted, preview_secrets)
         for branch in dict.fromkeys((facts.default_branch, *filter(None, branches.values()))):
             active = rulesets if branch == facts.default_branch else reader.ruleset_rules(branch)
             problems += rules.required_check_problems(facts, branch, [active, reader.classic_rules(branch)])
@@ -111,6 +112,7 @@ def _environment_problems(
     facts: RepositoryFacts,
     branches: Mapping[str, str | None],
     production: Collection[str],
+    promoted: Collection[str],
     preview_secrets: Collection[str] | None,
 ) -> Iterator[Diagnostic]:
     """Check each environment. `branches` has its release branch, if any. Without previews, their secrets are None."""
@@ -125,10 +127,12 @@ def _environment_problems(
         yield rules.missing_preview_environment(facts, PREVIEW_ENVIRONMENT)
     for name, branch in branches.items():
         if (environment := existing.get(name.lower())) is None:
-            yield rules.missing_environment(facts, name, production=name in production, release_branch=branch)
+            yield rules.missing_environment(
+                facts, name, production=name in production, promoted=name in promoted, release_branch=branch
+            )
             continue
         if name in production:
-            yield from rules.reviewer_problems(facts, environment)
+            yield from rules.reviewer_problems(facts, environment, promoted=name in promoted)
         policy = environment.deployment_branch_policy
         patterns = reader.patterns(environment.name) if policy and policy.custom_branch_policies else None
         yield from rules.branch_limit_problems(
