@@ -61,11 +61,11 @@ def _commit_and_expiry(preview: Document, head: str) -> str:
 def _next_step(report: Document, *, has_expired: bool) -> str:
     errors = {each["code"] for each in report["diagnostics"] if each["severity"] == Severity.ERROR}
     if Code.TEARDOWN_INCOMPLETE.value in errors:
-        return "The preview was kept, because it may still have resources. The hourly job fails until you remove it."
+        return "The preview was kept, because it may still have resources. The scheduled job fails until you remove it."
     # A removal makes the preview expire before its first teardown, but other errors may occur earlier.
     if has_expired or report["exit"] in (Exit.FAILED, Exit.UNCERTAIN):
-        return "The hourly job retries the removal."
-    return "The hourly job retries the removal once the preview has expired."
+        return "The scheduled job retries the removal."
+    return "The scheduled job retries the removal once the preview has expired."
 
 
 def _outcome(report: Document) -> str:

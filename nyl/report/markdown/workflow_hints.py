@@ -175,7 +175,7 @@ class _Hints:
         return replace(line, options=tuple(option for option in line.options if option[0] not in _JOB_FILES))
 
     def _in_preview_job(self, part: object) -> str | None:
-        """`nyl preview up` deploys the reader's HEAD, and the hourly job retries a removal from the default branch."""
+        """`nyl preview up` deploys the reader's HEAD. The scheduled job retries a removal from the default branch."""
         if part == UNSET_VARIABLES:
             branch = "the default branch" if self.is_teardown else "this branch"
             return (
