@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,14 @@ from tests.support.suites import SUITES
 
 ROOT = Path(__file__).parents[1]
 FAIL = 'echo "FAILED tests/test_$2.py::test_b"; exit 1'
+SAMPLE = """\
+import pytest
+def test_short(): pass
+@pytest.mark.long
+def test_long(): pass
+@pytest.mark.long
+def test_other(): pass
+"""
 
 
 @pytest.fixture
@@ -47,6 +56,32 @@ def test_only_the_named_stages_run(run, stages):
     result = run(*stages)
     assert result.returncode == 0
     assert result.stdout.count("\nran ") == 2
+
+
+def test_a_plain_run_omits_the_long_tests_and_prints_their_total(run):
+    output = run("faults", "runner", faults="echo Long tests omitted: 3", runner="echo Long tests omitted: 4").stdout
+    assert output.count("--omit-long") == 2
+    assert "Long tests omitted: 7. Pass --full" in output
+
+
+@pytest.mark.parametrize("arguments", [["--full", "faults"], ["faults", "--full"]])
+def test_a_full_run_omits_no_test(run, arguments):
+    output = run(*arguments).stdout
+    assert "ran --suite faults" in output
+    assert "omit" not in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", ["-n0", "-n2"])
+def test_each_selected_long_test_is_counted_once(tmp_path, workers):
+    (tmp_path / "test_sample.py").write_text(SAMPLE)
+    options = ["-p", "tests.support.long_tests", "--omit-long", "-k", "not other", workers]
+    command = [sys.executable, "-m", "pytest", *options]
+
+    result = subprocess.run(command, cwd=tmp_path, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True)
+
+    assert "\nLong tests omitted: 1\n" in result.stdout
+    assert " 1 passed" in result.stdout
 
 
 def test_the_tools_are_installed_once_and_only_for_stages_that_need_them(run):
@@ -94,3 +129,4 @@ def test_every_suite_has_a_stage_and_every_stage_has_a_job(run):
     workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())
     assert set(SUITES) <= set(stages)
     assert workflow["jobs"]["linux"]["strategy"]["matrix"]["stage"] == stages
+    assert ".ci/run --full" in workflow["jobs"]["linux"]["steps"][-1]["run"]

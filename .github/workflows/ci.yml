@@ -31,8 +31,9 @@ jobs:
         env:
           STAGE: ${{ matrix.stage }}
         run: |
+          chmod o+rx "$HOME" # in scripts/with-loopback, root has no special access to another user's directories
           sudo chown -R root: .
-          sudo -H env CI=true bash .ci/run "$STAGE"
+          sudo -H env CI=true bash .ci/run --full "$STAGE"
 
   macos:
     runs-on: macos-15

@@ -43,6 +43,6 @@ def suite_of(test_id: str, marks: Set[str]) -> str:
             return suite
     if "tools" in marks:
         return "tools"
-    if "slow" in marks:
+    if "slow" in marks or "long" in marks:
         return "scenarios"
     return "quick"
