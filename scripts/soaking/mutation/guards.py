@@ -22,6 +22,7 @@ GUARDS: dict[str, str] = {
     # Approvals
     "rules/approvals": "approve_option",
     "rules/comment_approvals": "",
+    "commands/pending_destructions": "",
     "rules/permissions": "",
     "rules/reviewed_plan": "",
     "execution/approvals": "approval_warnings _no_effect_reason _no_effect_warning _approval_warning",
@@ -51,6 +52,7 @@ GUARDS: dict[str, str] = {
     "git/remote/stalls": "",
     # Rollbacks
     "rules/pauses": "pause_warning resume_step keeping_rollback",
+    "run/pauses": "plan_warnings",
     "rules/rollbacks": "",
     "rules/lost_resources": "",
     "commands/incidents": "",

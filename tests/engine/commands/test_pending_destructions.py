@@ -1,15 +1,18 @@
 """Which destructions of a changed unit are already pending on the base branch."""
 
+from unittest.mock import patch
+
 import pytest
 
 from nyl.core.clock import SystemClock
+from nyl.core.structs import replace
 from nyl.engine.commands.pending_destructions import shared_destructions, with_pending_destructions
 from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
 from nyl.engine.prepare.workspace import Workspace
-from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
+from nyl.units.outcomes import Failed, FailureCategory, Planned, ResourceAction, ResourceChange
 from nyl.units.terraform.driver import TerraformDriver
 from tests.engine.builders import KEY
 from tests.support import tools
@@ -82,9 +85,15 @@ REPLACEMENT = changes("replace disk.a")
 
 
 @pytest.fixture
-def base(world, monkeypatch):
-    """A base branch with the unit `disk`. All its plans are REPLACEMENT, so no tool is needed."""
-    monkeypatch.setattr(TerraformDriver, "plan", lambda *_: Planned("Plan", KEY, resources=REPLACEMENT))
+def driver_plan():
+    """A stub for the base's plans, because the quick suite has no OpenTofu."""
+    with patch.object(TerraformDriver, "plan", return_value=Planned("Plan", KEY, resources=REPLACEMENT)) as stub:
+        yield stub
+
+
+@pytest.fixture
+def base(world, driver_plan):
+    """A base branch whose unit `disk` has a replacement waiting."""
     declare(world, "disk").write("disk/main.tf", BACKEND).environment().commit()
     return world
 
@@ -107,3 +116,50 @@ def test_renaming_a_unit_leaves_its_destruction_pending(base):
     base.remove("units/disk.yaml")
     declare(base, "volume", source={"path": "disk"}, movedFrom="disk")
     assert pending_units(base, dev=[planned("volume", moved_from="disk")]) == ["dev/volume"]
+
+
+@pytest.mark.parametrize("moved_from", [None, "undeclared"])
+def test_a_unit_that_the_base_lacks_has_nothing_pending(base, moved_from):
+    declare(base, "volume", source={"path": "disk"})
+    assert pending_units(base, dev=[planned("disk"), planned("volume", moved_from=moved_from)]) == ["dev/disk"]
+
+
+def test_a_different_destruction_is_not_pending(base):
+    assert pending_units(base, dev=[planned("disk", resources=changes("replace disk.b"))]) == []
+
+
+def test_nothing_is_pending_if_the_plan_fails_at_the_base(base, driver_plan):
+    driver_plan.return_value = Failed(FailureCategory.EXECUTION, False, "the module is invalid")
+    assert pending_units(base, dev=[planned("disk")]) == []
+
+
+def test_a_unit_that_cannot_run_at_the_base_has_nothing_pending(base):
+    # Nothing deploys or plans `shared`, so `volume` is blocked.
+    base.environment("shared", unitSelector={"matchLabels": {"tier": "shared"}})
+    base.unit("sizes", labels={"tier": "shared"}, writes={"size": 4})
+    declare(base, "volume", source={"path": "disk"}, variables={"size": from_unit("sizes", "size", "shared")}).commit()
+    assert pending_units(base, dev=[planned("disk"), planned("volume")]) == ["dev/disk"]
+
+
+def test_only_the_environment_that_loses_data_is_planned_at_the_base(base, driver_plan):
+    base.environment("prod").commit()
+    assert pending_units(base, dev=[planned("disk")], prod=[planned("disk", resources=())]) == ["dev/disk"]
+    driver_plan.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    ("row", "fields"),
+    [
+        (planned("disk"), {"base_source": None}),
+        (planned("disk"), {"is_new": True}),
+        (planned("disk", on_base=True), {}),
+        (planned("disk", is_uncompared=True), {}),
+        (planned("disk", verdict=Action.TEARDOWN), {}),
+        (planned("disk", kind="Command"), {}),
+        (planned("disk", resources=changes("update disk.a")), {}),
+    ],
+)
+def test_the_base_is_not_read_unless_a_changed_terraform_unit_loses_data(row, fields):
+    compared = EnvironmentReport("dev", (row,), base_source="base")
+    report = Report(ReportKind.PLAN, (replace(compared, **fields),))
+    assert with_pending_destructions(workspace=None, report=report, base="base", concurrency=1) is report

@@ -1,5 +1,57 @@
 """The facts from which a reconcile starts, obeys or ends a pause."""
 
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.model.requests import JobLimits
+from nyl.engine.prepare.sources import Source
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.decision import Decision, DecisionStatus
+from nyl.engine.rules.pauses import SourcePosition
+from nyl.engine.run.pauses import PauseChange, is_deployed, pause_change
+from nyl.project.resources import EnvironmentSource
+from nyl.state.model.documents import EnvironmentRecord, Pause, SourceOverride
+from tests.engine.builders import (
+    EARLIER,
+    KEY,
+    NOW,
+    OTHER_KEY,
+    RUN,
+    Estate,
+    StillClock,
+    environment,
+    failed,
+    observed,
+    receipt,
+    snapshot,
+    unit,
+)
+
+PAUSE = Pause(EARLIER, "operator", NOW, removed_commit="v2", restored_commit="v1")
+ROLLBACK = SourceOverride("v1", "v2", PAUSE)
+PAUSED = SourcePosition("v1", ROLLBACK)
+UNDEPLOYED = SourcePosition()
+# A pinned commit ends a pause whatever its ancestry, so no repository is needed.
+PINNED = environment(source=EnvironmentSource(commit="v3"))
+ORDINARY = Source("v3")
+CHOSEN = Source("v3", override="v3")
+
+
+def prepared(source=ORDINARY, declared=PINNED, **fields):
+    return SimpleNamespace(name="dev", environment=declared, source=source, **fields)
+
+
+def change_of(estate, before=UNDEPLOYED, only=None, **fields):
+    """Return the pause change of a reconcile that may tear nothing down."""
+    workspace = SimpleNamespace(clock=StillClock())
+    lifecycle = SimpleNamespace(facts=SimpleNamespace(run=RUN), outside=lambda _: {})
+    with patch("nyl.engine.run.pauses.read_position", return_value=before):
+        return pause_change(workspace, prepared(units=estate.units, **fields), estate.resolver(), lifecycle, only)
+
 
 def test_a_job_does_not_repeat_a_removal_that_was_rolled_back(world):
     world.environment().unit("db", teardown=["true"]).unit("app").initialise()
@@ -9,3 +61,98 @@ def test_a_job_does_not_repeat_a_removal_that_was_rolled_back(world):
     world.reconcile("--source", with_db)
     job = world.reconcile("--obey-pause", "--allow-teardown", exits=2)
     assert "NYL-ENVIRONMENT-PAUSED" in job.stdout
+
+
+def test_a_removal_is_work_even_without_a_teardown():
+    record = EnvironmentRecord("dev", "v1", ownership=("db",), document={})
+    assert change_of(Estate(state=snapshot(environment_record=record))).has_work
+
+
+def test_a_unit_is_work_until_it_is_deployed():
+    estate = Estate(unit("db"))
+    assert change_of(estate).has_work
+    estate.run()
+    assert not change_of(estate).has_work
+
+
+@pytest.mark.parametrize(("only", "ends"), [(None, True), ({"db", "app"}, True), ({"db"}, False)])
+def test_a_pause_ends_only_if_the_run_includes_all_work(only, ends):
+    assert change_of(Estate(unit("db"), unit("app")), PAUSED, only).ends_pause is ends
+
+
+def test_an_environment_without_a_pause_is_not_resumed():
+    assert not change_of(Estate()).ends_pause
+
+
+def test_a_preview_records_no_override():
+    preview = SimpleNamespace(is_preview=True, source=EnvironmentSource())
+    assert change_of(Estate(), source=CHOSEN, declared=preview).override is None
+
+
+def test_a_worktree_snapshot_is_recorded_instead_of_its_base():
+    source = replace(CHOSEN, commit="snapshot", snapshot=SimpleNamespace(base="v3"))
+    assert change_of(Estate(), source=source).override.source_commit == "snapshot"
+
+
+@pytest.mark.parametrize(
+    ("override", "is_rollback"),
+    [
+        (ROLLBACK, True),
+        (replace(ROLLBACK, source_commit="hotfix"), False),
+        (SourceOverride("v1"), False),
+        (None, False),
+    ],
+)
+def test_only_a_deployment_of_the_restored_commit_is_a_rollback(override, is_rollback):
+    assert PauseChange(override=override).is_rollback is is_rollback
+
+
+@pytest.mark.parametrize(
+    ("limits", "message"),
+    [
+        (JobLimits(obeys_pause=True), "deployments are paused"),
+        (JobLimits(planned_against="v2"), "v1 has been deployed since"),
+    ],
+)
+def test_a_rollback_stops_a_job(limits, message):
+    with pytest.raises(NylError, match=message):
+        PauseChange(PAUSED, has_work=True).check(prepared(), limits, promotion_sequence=0)
+
+
+@pytest.mark.parametrize(
+    ("before", "source", "limits"),
+    [
+        pytest.param(UNDEPLOYED, ORDINARY, JobLimits(obeys_pause=True), id="no pause"),
+        pytest.param(PAUSED, ORDINARY, JobLimits(), id="no limits"),
+        pytest.param(PAUSED, CHOSEN, JobLimits(obeys_pause=True), id="chosen commit"),
+        pytest.param(PAUSED, ORDINARY, JobLimits(obeys_pause=True, resumed=PAUSE.run), id="approved"),
+        pytest.param(PAUSED, CHOSEN, JobLimits(planned_against="v1"), id="current plan"),
+        pytest.param(UNDEPLOYED, CHOSEN, JobLimits(planned_against="v1"), id="nothing deployed"),
+    ],
+)
+def test_a_job_within_its_limits_starts(before, source, limits):
+    PauseChange(before, has_work=True).check(prepared(source), limits, promotion_sequence=0)
+
+
+@pytest.mark.parametrize(
+    ("state", "deployed"),
+    [
+        (observed(receipt=receipt()), True),
+        (observed(receipt=receipt(OTHER_KEY)), False),
+        (observed(receipt=receipt(), condition=failed()), False),
+        (observed(), False),
+        (None, False),
+    ],
+)
+def test_a_held_unit_is_deployed_only_if_its_declared_version_succeeded(state, deployed):
+    assert is_deployed(Resolution(Decision(DecisionStatus.HELD), KEY), state) is deployed
+
+
+def test_a_unit_that_must_run_again_is_not_deployed_despite_its_receipt():
+    drifted = Resolution(Decision(DecisionStatus.READY, drifted=True), KEY)
+    assert not is_deployed(drifted, observed(receipt=receipt()))
+
+
+def test_a_unit_that_a_rollback_skips_counts_as_deployed():
+    skipped = Resolution(Decision(DecisionStatus.BLOCKED), kept_commit="v2")
+    assert is_deployed(skipped, observed(receipt=receipt()))
