@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.6.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.7.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """
@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.compatibility import (
     record_builds,
+    record_paused,
     record_pending,
     record_plan_only,
     record_remote_state,
@@ -25,6 +26,7 @@ from tests.compatibility.snapshot import FIXTURE, save
 
 PROJECTS = {
     "builds": record_builds.record,
+    "paused": record_paused.record,
     "pending": record_pending.record,
     "plan-only": record_plan_only.record,
     "remote-state": record_remote_state.record,
