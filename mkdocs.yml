@@ -31,6 +31,7 @@ nav:
       - Glossary: concepts/glossary.md
   - Guides:
       - Scripts: guide/scripts.md
+      - Recipes: guide/recipes.md
       - Outputs: guide/outputs.md
       - Environment variables: guide/environment-variables.md
       - Secrets: guide/secrets.md
