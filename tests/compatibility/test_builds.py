@@ -28,6 +28,7 @@ def states(world: World, release: str) -> Iterator[StateServer]:
         yield server
 
 
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit(world: World, states: StateServer) -> None:
     commit_version(world, "v2")
 

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.tools
 
 
 @pytest.mark.parametrize("release", since("0.1.0+fc6d777"))
+@pytest.mark.every_release
 def test_a_plan_file_applies_its_changes(world: World, states: StateServer, release: str) -> None:
     """The plans of 0.1.0+fc6d777 cover no update that follows from a changed output."""
     follows = release != "0.1.0+fc6d777"

@@ -9,6 +9,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", since("0.4.0"
 
 
 @pytest.mark.parametrize(("environment", "unit"), [("claiming", "orders"), ("trimmed", "portal"), ("central", "dns")])
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit(world: World, environment: str, unit: str) -> None:
     world.commit("Upgrade nyl")
 

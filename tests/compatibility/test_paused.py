@@ -40,6 +40,7 @@ def reported_pause(world: World) -> dict[str, str] | None:
     return world.plan().environment().get("pause")
 
 
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit_and_keeps_the_whole_pause(world: World, pause: dict[str, str]) -> None:
     recorded = world.stored("desired/environment.yaml", "desired")
     world.nyl("state", "check", "-e", "dev")

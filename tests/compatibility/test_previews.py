@@ -20,6 +20,7 @@ def world(world: World) -> World:
 
 
 @since_0_3
+@pytest.mark.every_release
 def test_a_preview_is_listed_and_stays_current(world: World) -> None:
     assert "pr-7" in world.nyl("get", "environments").stdout
     world.nyl("state", "check", "-e", "pr-7")

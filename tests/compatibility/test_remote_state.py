@@ -29,6 +29,7 @@ def states(world: World, release: str) -> Iterator[StateServer]:
         yield server
 
 
+@pytest.mark.every_release
 def test_a_reader_stays_current_because_its_receipt_names_the_producers_run(world: World, states: StateServer) -> None:
     # For a receipt that names no run, nyl compares times. After this edit, they suggest that `app` missed a run.
     world.edit_state("observed/units/app.yaml", r"(startedAt: '?)\d{4}", r"\g<1>2001")

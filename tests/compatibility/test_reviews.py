@@ -55,6 +55,7 @@ def deploy_merge(world: World, environment: str, comment: Path, plan: Path) -> s
 
 
 @since_0_2
+@pytest.mark.every_release
 def test_a_plan_comment_allows_its_destruction(world: World, release: str, environment: str) -> None:
     fixture = FIXTURE / release
 
@@ -66,6 +67,7 @@ def test_a_plan_comment_allows_its_destruction(world: World, release: str, envir
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", since("0.6.0"))
+@pytest.mark.every_release
 def test_a_plan_comment_allows_no_teardown_that_it_marked_as_pending(tmp_path: Path, release: str) -> None:
     fixture = FIXTURE / release / "pending"
     world = restore(tmp_path, f"{release}/pending")

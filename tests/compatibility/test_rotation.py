@@ -28,6 +28,7 @@ def rotated_units(report: Invocation) -> list[str]:
     return [message.rpartition(": ")[2] for message in warnings]
 
 
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit_and_reports_the_one_with_the_old_secret(world: World) -> None:
     assert rotated_units(world.reconcile()) == ["web"]
     assert world.ran() == []

@@ -50,6 +50,7 @@ def test_the_current_record_is_enough_to_find_the_rollback(world: World) -> None
     assert (rejected.commit, rejected.reason) == (world.git("rev-parse", "rolled-back", cwd=world.origin), "Slow")
 
 
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit(world: World) -> None:
     world.commit("Upgrade nyl")
 

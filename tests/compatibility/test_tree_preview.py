@@ -23,6 +23,7 @@ def world(tmp_path: Path, release: str) -> World:
     return world
 
 
+@pytest.mark.every_release
 def test_a_tree_is_published_again_only_after_a_change(world: World) -> None:
     world.commit("Upgrade nyl")
     assert up(world).verdicts("pr-7") == {"tree": "current"}

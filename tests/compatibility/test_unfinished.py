@@ -31,6 +31,7 @@ def test_a_reverted_attempt_protects_its_producer_until_it_is_retried(world: Wor
     assert world.ran() == ["worker", "delete-queue"]
 
 
+@pytest.mark.every_release
 def test_an_attempt_can_be_discarded_without_a_run(world: World) -> None:
     recover_worker(world, "--unchanged")
 

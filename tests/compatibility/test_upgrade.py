@@ -33,6 +33,7 @@ def world(world: World, tmp_path: Path) -> World:
     return world
 
 
+@pytest.mark.every_release
 def test_all_state_is_readable(world: World) -> None:
     for environment in (file.stem for file in (world.project / "environments").iterdir()):
         world.nyl("state", "check", "-e", environment)
@@ -49,6 +50,7 @@ def test_the_project_is_valid_and_every_kind_is_current(world: World) -> None:
 
 
 @pytest.mark.tools
+@pytest.mark.every_release
 def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
     helm()
     keys = json.loads((FIXTURE / release / "execution-keys.json").read_text())
@@ -59,6 +61,7 @@ def test_every_kind_keeps_its_execution_key(world: World, release: str) -> None:
 
 
 @pytest.mark.tools
+@pytest.mark.every_release
 def test_no_unit_executes_again(world: World) -> None:
     helm()
     published = world.refs()["refs/heads/deploy"]
@@ -69,6 +72,7 @@ def test_no_unit_executes_again(world: World) -> None:
     assert world.refs()["refs/heads/deploy"] == published
 
 
+@pytest.mark.every_release
 def test_units_keep_their_lifecycle_state(world: World) -> None:
     world.reconcile("-e", "lifecycle", exits=3)
 
@@ -93,6 +97,7 @@ def test_a_killed_run_is_imported(world: World) -> None:
 
 
 @pytest.mark.tools
+@pytest.mark.every_release
 def test_a_tree_renders_from_the_vendor_snapshot_and_only_its_catalog_changes(world: World) -> None:
     helm()
 
@@ -122,6 +127,7 @@ def test_the_vendor_snapshot_is_complete(world: World) -> None:
 
 
 @pytest.mark.tools
+@pytest.mark.every_release
 def test_published_trees_still_belong_to_the_project(world: World) -> None:
     helm()
     path = "applications/shop/web.yaml"
@@ -196,6 +202,7 @@ def test_a_former_name_still_identifies_its_unit(world: World) -> None:
 
 
 @since_0_2
+@pytest.mark.every_release
 def test_an_upgrade_adds_no_rerun_to_an_earlier_reapply_or_attestation(world: World, release: str) -> None:
     """Since 0.3.0, a reapply reruns the consumers. The recording stopped before the one in `downstream`."""
     owed = ["follower"] if release in since("0.3.0") else []
@@ -244,6 +251,7 @@ def test_an_uncertain_unit_waits_for_a_recovery(world: World) -> None:
 
 
 @since_0_2
+@pytest.mark.every_release
 def test_a_saved_run_is_imported(world: World, release: str) -> None:
     world.nyl("recover", "-e", "offline", "--from-file", FIXTURE / release / "saved-run.json")
 
@@ -262,12 +270,14 @@ def test_a_rejected_commit_needs_an_override(world: World, tag: str) -> None:
 
 
 @since_0_2
+@pytest.mark.every_release
 def test_an_upgrade_runs_no_unit_after_a_rollback(world: World) -> None:
     assert world.reconcile("-e", "live").verdicts("live") == {"site": "current"}
     assert world.ran() == []
 
 
 @since_0_3
+@pytest.mark.every_release
 def test_a_terragrunt_unit_is_current(world: World) -> None:
     world.environ["TF_VAR_server"] = "unused"
     world.commit("Upgrade nyl")
@@ -285,6 +295,7 @@ def adopted(world: World, tmp_path: Path, release: str) -> World:
 
 
 @since_0_3
+@pytest.mark.every_release
 def test_an_adopted_terragrunt_repository_is_current_with_or_without_its_entries(world: World, adopted: World) -> None:
     current = dict.fromkeys(("app", "late", "looped", "net", "ordered", "other", "repointed"), "current")
     for _ in range(2):
