@@ -62,6 +62,7 @@ jobs:
         with:
           command: plan
           environment: self-test-posted
+          args: --unit=greeting # even if the pull request does not change it
           comment-key: self-test
           working-directory: tests/self_test
 
@@ -79,6 +80,7 @@ jobs:
         with:
           command: plan
           environment: self-test-updated
+          args: --unit=greeting # even if the pull request does not change it
           comment-key: self-test
           working-directory: tests/self_test
 

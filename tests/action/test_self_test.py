@@ -65,6 +65,7 @@ def test_a_pull_request_gets_one_updated_comment(world, host):
     assert job.text.count("The comment shows this plan.") == 2
     [comment] = host.github.comments
     assert "self-test-updated" in comment.body
+    assert "`greeting`" in comment.body
     assert world.refs() == refs
 
 
