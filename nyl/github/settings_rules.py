@@ -35,6 +35,7 @@ _PROTECTING_RULES = {
     "deletion": ("deleted", "`Restrict deletions`"),
     "non_fast_forward": ("force-pushed", "`Block force pushes`"),
 }
+_PROMOTE = "promote to it (see docs/integrations/github-setups.md#without-required-reviewers)"
 _BRANCHES = "{branches}"
 """Stands for the affected branches in a message until all of them are known."""
 
@@ -71,7 +72,7 @@ def missing_environment(
     branch = release_branch or repository.default_branch
     protection = f"{branch} as the only branch"
     if not promoted:
-        protection = f"required reviewers and {protection}"
+        protection = f"{protection}; then select `Required reviewers`, or {_PROMOTE}"
     return Diagnostic(
         Code.GITHUB_SETTING,
         f"The GitHub environment {name} does not exist, so the first deployment creates it without protection.",
@@ -94,7 +95,7 @@ def reviewer_problems(
         yield Diagnostic(
             Code.GITHUB_SETTING,
             f"The environment {name} has no required reviewers.",
-            f"select `Required reviewers` {where}, or promote to it with `source.fromPromotion`"
+            f"select `Required reviewers` {where}, or {_PROMOTE}"
             + ("; reviewers need GitHub Enterprise" if repository.private else ""),
             Severity.WARNING if repository.private else Severity.ERROR,
         )

@@ -129,7 +129,7 @@ def test_a_promotion_replaces_only_the_required_reviewers(world, check, listed, 
     result = check({"environments": listed}, exits)
 
     assert expected in result.stdout + result.stderr
-    assert "required reviewers" not in result.stderr
+    assert "Required reviewers" not in result.stderr
 
 
 @pytest.mark.slow
