@@ -45,7 +45,6 @@ from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.approvals import Approvals, Approver
-from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.decision import RunRules
 from nyl.engine.rules.deployment import is_failed_deployment
 from nyl.engine.rules.next_steps import RunOptions
@@ -473,19 +472,14 @@ class ReconcileRun(Run):
         )
 
     def _is_failed_rollback(self, name: str) -> bool:
-        """Return whether a script failed in a version that is older than its recorded, successful one."""
+        """Return whether a script failed in a version that is older than its recorded one."""
         if self._outcome.ended[name].result not in (Result.FAILED, Result.UNCERTAIN):
             return False
         unit = self._prepared.units.get(name)
         if unit is None or not unit.is_script:
             return False
-        snapshot = self._resolver.ledger.snapshot
-        recorded = snapshot.desired.get(name)
+        recorded = self._resolver.ledger.snapshot.desired.get(name)
         if recorded is None:
-            return False
-        # If the newer version failed too, neither a hold nor the unit's receipt would complete the rollback.
-        is_other_version = recorded.source_commit != self._prepared.source.commit
-        if is_other_version and has_attempt(recorded, snapshot.observed.get(name)):
             return False
         if self._prepared.source.is_promoted_rollback:
             return True

@@ -43,7 +43,7 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
     return tuple(reports.values())
 
 
-def has_own_change(prepared: PreparedEnvironment, ledger: Ledger, name: str) -> bool:
+def _has_own_change(prepared: PreparedEnvironment, ledger: Ledger, name: str) -> bool:
     """Return whether a unit that has not started may have work regardless of its producers."""
     unit = prepared.units[name]
     recorded = ledger.desired_of(name)
@@ -72,7 +72,7 @@ def _has_change(
     if row.verdict not in (Result.BLOCKED, Result.AWAITING_APPROVAL):
         # An earlier run of the same rollback may have deployed the change.
         return _finished_at(ledger, name) > _finished_at(ledger, stopped)
-    return has_own_change(prepared, ledger, name)
+    return _has_own_change(prepared, ledger, name)
 
 
 def _finished_at(ledger: Ledger, unit: str) -> int:

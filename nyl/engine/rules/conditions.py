@@ -77,25 +77,19 @@ def about_teardown(warning: Diagnostic) -> Diagnostic:
     return replace(warning, fix=Sentence("to keep the unit, run ", abandon, "; to finish its teardown, ", warning.fix))
 
 
-def with_rollback_fix(warning: Diagnostic, *, is_forward_only: bool = False, is_forced: bool = False) -> Diagnostic:
-    """Add the ways to continue a rollback to the warning about a script that failed in it."""
+def with_rollback_fix(warning: Diagnostic, *, can_keep_receipt: bool = False) -> Diagnostic:
+    """Add the way to continue a rollback to the warning about a script that failed in it."""
     if warning.code not in (Code.UNIT_FAILED, Code.UNIT_UNCERTAIN):
         return warning
-    environment = str(warning.environment)
-    unit = str(warning.unit)
-    if is_forward_only and is_forced:
+    if can_keep_receipt:
         step = Sentence(
             "a rollback skips this forward-only unit unless you pass --reapply; if the execution changed nothing, run ",
-            unchanged_command(environment, unit),
+            unchanged_command(str(warning.environment), str(warning.unit)),
             " to keep its receipt",
         )
     else:
-        step = Sentence(
-            "if its newer version works, roll back without this unit: run ",
-            command("hold", environment, unit=unit, reason=REASON),
-            " and reconcile again",
-            "" if is_forward_only else ", and set `forwardOnly: true` to skip it in future rollbacks",
-        )
+        # A hold finishes a migration's rollback, but would keep any other script's broken version.
+        step = Sentence("if this unit is a migration, see docs/operations/rollback.md#a-migration-fails")
     return replace(warning, fix=Sentence(step, "; otherwise ", warning.fix))
 
 

@@ -25,7 +25,7 @@ from nyl.engine.execution.records import (
     with_secret_ranges,
 )
 from nyl.engine.execution.recreations import recreation_warnings
-from nyl.engine.execution.suspects import has_own_change, with_suspects
+from nyl.engine.execution.suspects import with_suspects
 from nyl.engine.execution.unit_reports import (
     RunEnd,
     condition_warnings,
@@ -43,6 +43,7 @@ from nyl.engine.removal.teardown_warnings import deletion_warnings, rename_warni
 from nyl.engine.resolution.former_units import skipped_scripts
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.ancestry import with_invalid_tip_fix
+from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import needs_write, settle
 from nyl.engine.rules.conditions import former_incarnation_warnings, with_rollback_fix
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit, without_sensitive_values
@@ -311,21 +312,19 @@ class Conclusion(Struct, frozen=True, dict=True):
     def _with_rollback_fix(self, warning: Diagnostic) -> Diagnostic:
         if warning.unit is None or warning.unit not in self.failed_rollbacks:
             return warning
-        unit = self.prepared.units[warning.unit]
-        snapshot = self.ledger.snapshot
-        recorded = snapshot.desired.get(unit.name)
-        observed = snapshot.observed.get(unit.name)
-        commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
-        has_other_changes = any(self._has_change(row) for row in self.shown if row.unit != unit.name)
-        # Holding the only unit that a rollback changes would keep the broken release.
-        if commit is None and not has_other_changes:
-            return warning
-        return with_rollback_fix(warning, is_forward_only=commit is not None, is_forced=self.reapplies)
+        return with_rollback_fix(warning, can_keep_receipt=self._can_keep_receipt(warning.unit))
 
-    def _has_change(self, row: UnitReport) -> bool:
-        if row.verdict is Result.BLOCKED and row.unit in self.prepared.units:
-            return has_own_change(self.prepared, self.ledger, row.unit)
-        return row.verdict is not Result.CURRENT
+    def _can_keep_receipt(self, name: str) -> bool:
+        """Return whether a rollback ran a forward-only unit only because of --reapply, over a successful version."""
+        if not self.reapplies:
+            return False
+        unit = self.prepared.units[name]
+        recorded = self.ledger.snapshot.desired[name]
+        observed = self.ledger.snapshot.observed.get(name)
+        is_other_version = recorded.source_commit != self.prepared.source.commit
+        if is_other_version and has_attempt(recorded, observed):
+            return False
+        return forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver) is not None
 
     def _with_all_options(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Repeat this run's limits and source in the fixes, so that following one does not do more than this run."""

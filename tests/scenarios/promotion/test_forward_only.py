@@ -154,15 +154,19 @@ def test_a_rollback_passes_a_failed_migration_which_still_needs_recovery(world: 
     assert deploy(world, exits=3) == ["build"]
 
 
-def test_a_failure_in_a_rollback_suggests_a_hold_that_works(world: World) -> None:
-    first = commit(world, "v1", "exit 1")
-    commit(world, "v2")
+@pytest.mark.parametrize("has_failed_release", [False, True])
+def test_a_failure_in_a_rollback_links_to_steps_that_finish_it(world, has_failed_release):
+    first = commit(world, "v1", "exit 1", idempotent=True)
+    commit(world, "v2", idempotent=True)
     world.initialise().reconcile()
+    if has_failed_release:
+        commit(world, "v3", "exit 1", idempotent=True)
+        world.reconcile(exits=3)
     (fix,) = (each["fix"] for each in about_units(world.reconcile("--source", first, exits=3)))
-    assert "nyl hold -e dev --unit migrate" in fix
-    assert "forwardOnly: true" in fix
+    assert "docs/operations/rollback.md#a-migration-fails" in fix
+    assert "hold" not in fix
     world.nyl("hold", "-e", "dev", "--unit", "migrate", "--reason", "rollback")
-    assert deploy(world, "--source", first, exits=(0, 2)) == ["app"]
+    assert deploy(world, "--source", first, exits=2) == ["app"]
 
 
 def test_a_failed_reapply_in_a_rollback_suggests_keeping_the_receipt(world: World) -> None:
