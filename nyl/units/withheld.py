@@ -39,6 +39,13 @@ _TARGETS = {
     "an Azure subscription": ("ARM_SUBSCRIPTION_ID", "AZURE_SUBSCRIPTION_ID", "AZURE_CONFIG_DIR"),
     "a container engine": ("DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"),
 }
+_CREDENTIALS = (
+    *("AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN", "AWS_SHARED_CREDENTIALS_FILE"),
+    *("CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_AUTH_IMPERSONATE_SERVICE_ACCOUNT"),
+    *("GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_IMPERSONATE_SERVICE_ACCOUNT"),
+)
+_SHAREABLE = frozenset(name for names in _TARGETS.values() for name in names if name not in _CREDENTIALS)
+"""The variables for which a warning suggests `runner.variables`."""
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
 PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
 """The Terraform options with which a plan leaves out part of the configuration."""
@@ -169,6 +176,9 @@ class Choices(Struct, frozen=True):
         fix = self.fix(withheld)
         if self.is_editable:
             fix += "; a change to `spec.env` runs the unit again"
+        # `runner.variables` would bypass the environment's `admission`.
+        if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
+            fix += "; or add it to `runner.variables` in nyl.toml, which passes it to every unit and reruns none"
         return Diagnostic(Code.VARIABLE_WITHHELD, f"{withheld.problem}.", fix, Severity.WARNING)
 
 

@@ -226,3 +226,20 @@ def test_a_unit_lacks_a_withheld_secret_that_its_deployment_receives(
     start = Start.of({"env": env}, environ, UnitOperation.PLAN, (), ["ID"], receipt)
     assert (start.failure(()) is not None) == is_lacking
     assert start.failure(["ID"]) is None
+
+
+@pytest.mark.parametrize(
+    ("name", "choices", "is_suggested"),
+    [
+        ("KUBECONFIG", Choices(), True),
+        ("KUBECONFIG", Choices(is_editable=False), True),
+        ("KUBECONFIG", Choices(admitted=["AWS_*"]), False),
+        ("AWS_ACCESS_KEY_ID", Choices(), False),
+        ("GOOGLE_CREDENTIALS", Choices(), False),
+        ("TF_ENCRYPTION", Choices(), False),
+        ("TF_WORKSPACE", Choices(), False),
+    ],
+)
+def test_only_an_admitted_variable_that_is_no_credential_is_suggested_for_every_unit(name, choices, is_suggested):
+    fix = choices.warning(Withheld.that(name, "selects a target")).fix
+    assert ("`runner.variables`" in fix) == is_suggested

@@ -391,9 +391,12 @@ class UnitExecutor(Struct, frozen=True):
     def _choices(self, unit: CheckedUnit, *, is_editable: bool) -> Choices:
         """Return the ways in which the user can pass a withheld variable to a unit."""
         rendered = self.invocation.rendered.get(self.environment)
-        if not is_editable or rendered is None:
+        if is_editable and rendered is not None:
+            return Choices.of(unit.rendered, rendered.environment, rendered.project.config)
+        environment = self.invocation.workspace.worktree.environments.get(self.environment)
+        if environment is None:
             return Choices(is_editable)
-        return Choices.of(unit.rendered, rendered.environment, rendered.project.config)
+        return Choices(is_editable, environment.admission.passthrough)
 
     def _announce(self, unit: CheckedUnit, warnings: Iterable[Diagnostic], context: UnitContext) -> None:
         """Print each warning once now, because the report comes too late for a user who wants to cancel the run."""
