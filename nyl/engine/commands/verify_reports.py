@@ -93,6 +93,7 @@ class ReceiptVerification(Struct, frozen=True):
             run=self.receipt.run,
             receipt="current",
             health=health,
+            tool_error=outcome.detail if isinstance(outcome, Failed) else "",
             failed_checks=outcome.failed_checks if isinstance(outcome, Verified) else {},
         )
 

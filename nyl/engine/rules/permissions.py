@@ -74,6 +74,8 @@ class Ceiling(Struct, frozen=True):
     """The reviewed execution key."""
     newer_commit: str = ""
     """Why the plan must not delete or replace anything, even with an approval."""
+    accepts_key: bool = False
+    """Whether `key` is accepted as the digest, which it is for a script whose plan differs each time."""
 
 
 class Permission(Struct, frozen=True):
@@ -181,6 +183,8 @@ def _objections(planned: Planned, permission: Permission) -> Iterator[Stop]:
     """Yield the stops that apply, starting with the one that no approval lifts."""
     ceiling = permission.ceiling
     approved = permission.approved_digest
+    if _is_reviewed_by_key(planned, permission):
+        approved = planned.digest
     if ceiling.newer_commit and (destroyed := _destroyed_resources(planned)):
         yield Stop(Cause.NEWER_COMMIT, f"it would {destroyed}, so {ceiling.newer_commit}")
     # An approval of exactly this plan is a review of it.
@@ -195,6 +199,15 @@ def _objections(planned: Planned, permission: Permission) -> Iterator[Stop]:
         yield Stop(Cause.NO_DESTROY, f"it would {enumerated(lost)}, and the run has --no-destroy", _APPROVAL_OF_PLAN)
     if permission.destruction_needs_approval and (why := destruction_reason(planned)):
         yield Stop(Cause.DESTRUCTIVE, why, _APPROVAL_OF_PLAN)
+
+
+def _is_reviewed_by_key(planned: Planned, permission: Permission) -> bool:
+    """Return whether a plan is identified only by its inputs, and their review is enough."""
+    approval = permission.approval
+    # A person who enters a digest approves that text, which cannot be confirmed. CI only copies it from the plan.
+    if approval is not None and approval.by_person and approval.digest is not None:
+        return False
+    return permission.ceiling.accepts_key and planned.digest == permission.ceiling.key
 
 
 def _unreviewed(cause: Cause, why: str, planned: Planned, ceiling: Ceiling) -> Stop:

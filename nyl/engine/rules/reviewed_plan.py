@@ -135,10 +135,12 @@ def review_execution(
     reports_digest: bool,
     spec_digest: str | None = None,
     references: Mapping[str, Any] | None = None,
+    accepts_key: bool = False,
 ) -> ReviewDecision:
     """Compare an execution with its plan entry.
 
     `own_inputs` returns the digest of the unit's own inputs, and `references` has its producers' values by pointer.
+    `Ceiling` describes `accepts_key`.
     """
     if entry is None or entry.kind != kind:
         return _refuse("the unit is not in the plan")
@@ -160,7 +162,7 @@ def review_execution(
             return _refuse(f"its execution key changed from {entry.execution_key} to {key}")
         if entry.own_inputs_digest != own_inputs(None):
             return _refuse("its own inputs changed after the plan")
-    return _below(_planned_ceiling(entry) if reports_digest else None)
+    return _below(_planned_ceiling(entry, accepts_key=accepts_key) if reports_digest else None)
 
 
 def after_producers(
@@ -237,10 +239,16 @@ def _previewed_ceiling(entry: ReviewedUnit, references: Mapping[str, Any]) -> Ce
     )
 
 
-def _planned_ceiling(entry: ReviewedUnit) -> Ceiling | None:
+def _planned_ceiling(entry: ReviewedUnit, *, accepts_key: bool = False) -> Ceiling | None:
     if entry.change_digest is None:
         return None if entry.plan_error is None else Ceiling(is_unplanned=True)
-    return Ceiling(entry.change_digest, entry.resources, values=entry.resource_values, key=entry.execution_key or "")
+    return Ceiling(
+        entry.change_digest,
+        entry.resources,
+        values=entry.resource_values,
+        key=entry.execution_key or "",
+        accepts_key=accepts_key,
+    )
 
 
 AllowedChange = Permission | str | None

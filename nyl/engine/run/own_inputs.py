@@ -32,6 +32,7 @@ from nyl.engine.rules.execution_key import (
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan, review_execution
 from nyl.git.objects import ObjectReader
+from nyl.project.units import ApprovalBinding
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
 
@@ -140,6 +141,8 @@ class OwnInputs(Struct, frozen=True):
         self, plan: ReviewedPlan, unit: CheckedUnit, key: str, references: Mapping[str, Any] | None = None
     ) -> ReviewDecision:
         """Compare a unit that is about to run with the reviewed plan."""
+        approval = unit.rendered.approval
+        binds_plan = approval is not None and approval.bind is ApprovalBinding.PLAN
         return review_execution(
             plan.units.get(unit.name),
             unit.rendered.kind,
@@ -148,6 +151,7 @@ class OwnInputs(Struct, frozen=True):
             reports_digest=unit.reports_digest,
             spec_digest=digest(self.promotions.spec(unit)),
             references=references,
+            accepts_key=unit.is_script and not binds_plan,
         )
 
 

@@ -416,3 +416,20 @@ def test_a_teardown_outside_the_plan_keeps_that_reason():
 def test_a_failed_policy_asks_for_a_waiver_unless_another_stop_comes_first(permission, outcome, cause):
     stop = check_change(DESTROYS, permission, [PolicyResult("cost", Enforcement.APPROVAL, outcome, "commit", "")])
     assert (stop and stop.cause) == cause
+
+
+@pytest.mark.parametrize(
+    ("fresh", "accepts_key", "consents", "applies"),
+    [
+        ("key", True, (), True),
+        ("key", True, (Consent("key"),), True),
+        ("key", True, (Consent("key", "reviewed", by_person=False),), True),
+        ("key", True, (Consent("key", "reviewed"),), False),
+        ("key", False, (), False),
+        ("key", False, (Consent("key", "key"),), True),
+        ("another key", True, (), False),
+    ],
+)
+def test_the_reviewed_inputs_cover_a_varying_plan_unless_its_text_was_required(fresh, accepts_key, consents, applies):
+    permission = Permission(Ceiling("reviewed", key="key", accepts_key=accepts_key), consents)
+    assert (check_change(Planned("text", fresh), permission) is None) == applies

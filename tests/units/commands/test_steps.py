@@ -157,8 +157,14 @@ def test_a_teardown_that_cannot_start_had_no_effect(bench: Bench) -> None:
         ("true", Verified(False)),
         ("exit 2", Verified(True, "/bin/sh found drift")),
         ("echo looking; printf '\\033[31mtwo rows gone\\033[0m\\n\\n'; exit 2", Verified(True, "two rows gone")),
-        ("exit 1", Failed(FailureCategory.EXECUTION, True, "/bin/sh exited with code 1")),
-        ("exit 3", Failed(FailureCategory.EXECUTION, True, "/bin/sh exited with code 3")),
+        (
+            "exit 1",
+            Failed(FailureCategory.EXECUTION, True, "/bin/sh exited with code 1, not 0 (no drift) or 2 (drift)"),
+        ),
+        (
+            "exit 3",
+            Failed(FailureCategory.EXECUTION, True, "/bin/sh exited with code 3, not 0 (no drift) or 2 (drift)"),
+        ),
         ("kill -SEGV $$", Failed(FailureCategory.EXECUTION, True, "/bin/sh was killed by SIGSEGV")),
     ],
 )

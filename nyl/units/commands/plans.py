@@ -1,0 +1,121 @@
+"""Plan a Command's execution or teardown, and confirm that plan before it runs."""
+
+import json
+import shlex
+import time
+from collections.abc import Callable, Sequence
+from datetime import timedelta
+from functools import partial
+
+from nyl.core.canonical import digest, digest_bytes, keyed_digest
+from nyl.core.mask_commands import without_commands
+from nyl.core.structs import replace
+from nyl.core.tool_result import ToolResult
+from nyl.units.commands.steps import interruption_failure, run_step
+from nyl.units.context import capturing_script, reset_checkout, show_progress, without_secrets
+from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
+from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planned, PlanOutcome
+from nyl.units.streams import LastLines
+
+_MAX_PLAN_BYTES = 1024 * 1024
+_REPEAT_AFTER_SECONDS = 1.0
+"""Long enough for a printed time to differ."""
+_STDERR_NOTE = "(The log shows this step's stderr. If the plan is there, add `2>&1`.)\n"
+
+
+def plan_step(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext) -> PlanOutcome:
+    """Run the plan step. Its stdout is the plan. The digest covers that text, without secrets, and the execution key.
+
+    The step receives no receipt, so that planning again before the execution produces the same digest.
+    """
+    result = _run_captured(argv, unit, context)
+    failure = _plan_failure(argv[0], result, unit.timeout)
+    if failure is not None:
+        stdout = _print_stdout(result, context)
+        return replace(failure, detail=f"{stdout}\n{result.last_output}".strip("\n"))
+    if len(result.stdout) > _MAX_PLAN_BYTES:
+        return Failed(FailureCategory.EXECUTION, True, f"{argv[0]} printed more than 1 MiB")
+    # A short-lived token in an `add-mask` command would give every plan another digest.
+    plan = without_commands(result.stdout)
+    text = context.readable(plan)
+    if result.last_output:
+        # Stderr may describe a change, but it may also contain a token that nyl cannot mask, as with `set -x`.
+        text = f"{text.rstrip()}\n{_STDERR_NOTE}".lstrip("\n")
+    printed = digest_bytes(without_secrets(context, plan).encode())
+    return Planned(text, keyed_digest(printed, context.execution_key))
+
+
+def plan_removal(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> Planned:
+    """Describe a teardown step. The digest covers the incarnation, source commit, spec and outputs."""
+    address = f"{unit.environment}/{unit.name}"
+    identity = {"incarnation": receipt.uid, "files of": context.revision}
+    # The keys of `identity` are part of released digests, so the labels differ from them.
+    labelled = {"uid": receipt.uid, "files of": context.revision}
+    header = [f"{label}: {value}" for label, value in labelled.items() if value]
+    outputs = [f"{name}: {json.dumps(value, ensure_ascii=False)}" for name, value in sorted(receipt.outputs.items())]
+    lines = [f"run {shlex.join(argv)} to remove {address}", *(f"  {line}" for line in (*header, *outputs))]
+    facts = {"unit": address, "teardown": list(argv), "spec": unit.spec, "outputs": receipt.outputs, **identity}
+    return Planned("\n".join([*lines, ""]), digest(facts))
+
+
+def check_approved_plan(context: ExecutionContext, plan: Callable[[], PlanOutcome]) -> Failed | AwaitingApproval | None:
+    """Confirm the planned change. Return None to proceed, or the outcome that blocks the unit."""
+
+    def plan_and_reset() -> PlanOutcome:
+        planned = plan()
+        return planned if isinstance(planned, Failed) else reset_checkout(context) or planned
+
+    return context.confirm(plan_and_reset)
+
+
+def check_plan_step(context: ExecutionContext, plan: Callable[[], PlanOutcome]) -> Failed | AwaitingApproval | None:
+    """Like `check_approved_plan`, but repeat a refused plan. If it differs again, its digest is the execution key.
+
+    Otherwise no review or approval could ever match a tool that prints times or temporary paths.
+    """
+    first = check_approved_plan(context, plan)
+    if not isinstance(first, AwaitingApproval):
+        return first
+    time.sleep(_REPEAT_AFTER_SECONDS)
+    repeated = plan()
+    if isinstance(repeated, Failed) or repeated.digest == first.digest:
+        return first
+    context.warn(
+        "The `plan` step prints different text each time, so its digest covers only the unit's inputs.",
+        "to have its text checked too, remove times and temporary paths from it; see docs/guide/recipes.md",
+    )
+    return check_approved_plan(context, lambda: replace(repeated, digest=context.execution_key))
+
+
+def _run_captured(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext) -> ToolResult:
+    room = _MAX_PLAN_BYTES + 1  # the extra byte shows that the plan is too long
+
+    def within_limit(chunk: bytes) -> bytes:
+        nonlocal room
+        kept = chunk[:room]
+        room -= len(kept)
+        return kept
+
+    with capturing_script(context, within_limit):
+        result, _ = run_step(argv, unit, context, capture_stdout=True)
+    return result
+
+
+def _plan_failure(program: str, result: ToolResult, timeout: timedelta) -> Failed | None:
+    failed = interruption_failure(program, result, timeout)
+    if failed is not None:
+        return failed
+    if result.exit_code != 0:
+        return Failed(FailureCategory.EXECUTION, True, f"{program} exited with code {result.exit_code}")
+    return None
+
+
+def _print_stdout(result: ToolResult, context: ExecutionContext) -> str:
+    """Log a failed step's masked stdout, where some tools report their errors, and return its last lines."""
+    if len(result.stdout) > _MAX_PLAN_BYTES:
+        # The end is missing, and part of a secret at the cut could not be masked.
+        return ""
+    lines = LastLines(partial(show_progress, context))
+    for line in context.readable(without_commands(result.stdout)).splitlines():
+        lines(line)
+    return lines.text
