@@ -178,7 +178,8 @@ class Choices(Struct, frozen=True):
             fix += "; a change to `spec.env` runs the unit again"
         # `runner.variables` would bypass the environment's `admission`.
         if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
-            fix += "; or add it to `runner.variables` in nyl.toml, which passes it to every unit and reruns none"
+            sharing = "to pass it to every unit and rerun none, add it to `runner.variables` in nyl.toml"
+            fix = f"{sharing}; otherwise, {fix}"
         return Diagnostic(Code.VARIABLE_WITHHELD, f"{withheld.problem}.", fix, Severity.WARNING)
 
 

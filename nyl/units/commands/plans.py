@@ -74,15 +74,21 @@ def check_plan_step(context: ExecutionContext, plan: Callable[[], PlanOutcome]) 
     Otherwise no review or approval could ever match a tool that prints times or temporary paths.
     """
     first = check_approved_plan(context, plan)
+    if isinstance(first, Failed) and first.category is FailureCategory.EXECUTION:
+        return replace(first, message=f"{first.message} in the `plan` step")
     if not isinstance(first, AwaitingApproval):
         return first
     time.sleep(_REPEAT_AFTER_SECONDS)
     repeated = plan()
     if isinstance(repeated, Failed) or repeated.digest == first.digest:
         return first
+    # Lines whose order varies can match the approved text on the second try.
+    second = check_approved_plan(context, lambda: repeated)
+    if not isinstance(second, AwaitingApproval):
+        return second
     context.warn(
         "The `plan` step prints different text each time, so its digest covers only the unit's inputs.",
-        "to have its text checked too, remove times and temporary paths from it; see docs/guide/recipes.md",
+        "to have its text checked too, remove times and temporary paths, and sort any lines whose order varies",
     )
     return check_approved_plan(context, lambda: replace(repeated, digest=context.execution_key))
 
