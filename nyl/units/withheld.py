@@ -178,8 +178,8 @@ class Choices(Struct, frozen=True):
             fix += "; a change to `spec.env` runs the unit again"
         # `runner.variables` would bypass the environment's `admission`.
         if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
-            sharing = "to pass it to every unit and rerun none, add it to `runner.variables` in nyl.toml"
-            fix = f"{sharing}; otherwise, {fix}"
+            sharing = "add it to `runner.variables` in nyl.toml, which passes it to every unit and reruns none"
+            fix = f"{sharing}; or, {fix}"
         return Diagnostic(Code.VARIABLE_WITHHELD, f"{withheld.problem}.", fix, Severity.WARNING)
 
 

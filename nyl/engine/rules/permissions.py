@@ -211,7 +211,9 @@ def _is_reviewed_by_key(planned: Planned, permission: Permission) -> bool:
 
 
 def _unreviewed(cause: Cause, why: str, planned: Planned, ceiling: Ceiling) -> Stop:
-    if ceiling.digest not in (None, planned.digest):
+    if cause is Cause.OUTSIDE_PLAN and planned.digest == ceiling.key:
+        why = "its text differs each time, so approve the digest of its inputs, which stays the same"
+    elif ceiling.digest not in (None, planned.digest):
         why += f"; the reviewed digest began with {str(ceiling.digest).partition(':')[2][:12]}"
     return Stop(cause, f"{NOT_REVIEWED}: {why}; the new digest is {planned.digest}", _APPROVAL_OF_PLAN)
 

@@ -18,6 +18,8 @@ from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planne
 from nyl.units.streams import LastLines
 
 _MAX_PLAN_BYTES = 1024 * 1024
+_REPEATS = 2
+"""A stable plan's first run can print more than its second, as when a tool fills its cache."""
 _REPEAT_AFTER_SECONDS = 1.0
 """Long enough for a printed time to differ."""
 _STDERR_NOTE = "(The log shows this step's stderr. If the plan is there, add `2>&1`.)\n"
@@ -69,28 +71,34 @@ def check_approved_plan(context: ExecutionContext, plan: Callable[[], PlanOutcom
 
 
 def check_plan_step(context: ExecutionContext, plan: Callable[[], PlanOutcome]) -> Failed | AwaitingApproval | None:
-    """Like `check_approved_plan`, but repeat a refused plan. If it differs again, its digest is the execution key.
+    """Like `check_approved_plan`, but repeat a refused plan. If it always differs, its digest is the execution key.
 
     Otherwise no review or approval could ever match a tool that prints times or temporary paths.
     """
-    first = check_approved_plan(context, plan)
-    if isinstance(first, Failed) and first.category is FailureCategory.EXECUTION:
-        return replace(first, message=f"{first.message} in the `plan` step")
-    if not isinstance(first, AwaitingApproval):
-        return first
-    time.sleep(_REPEAT_AFTER_SECONDS)
-    repeated = plan()
-    if isinstance(repeated, Failed) or repeated.digest == first.digest:
-        return first
-    # Lines whose order varies can match the approved text on the second try.
-    second = check_approved_plan(context, lambda: repeated)
-    if not isinstance(second, AwaitingApproval):
-        return second
+    refusal = check_approved_plan(context, plan)
+    if isinstance(refusal, Failed) and refusal.category is FailureCategory.EXECUTION:
+        return replace(refusal, message=f"{refusal.message} in the `plan` step")
+    if not isinstance(refusal, AwaitingApproval):
+        return refusal
+    for _ in range(_REPEATS):
+        time.sleep(_REPEAT_AFTER_SECONDS)
+        repeated = plan()
+        if isinstance(repeated, Failed) or repeated.digest == refusal.digest:
+            return refusal
+        # Lines whose order varies can match the approved text on a later try.
+        refusal = _confirm(context, repeated)
+        if not isinstance(refusal, AwaitingApproval):
+            return refusal
+        varying = repeated
     context.warn(
         "The `plan` step prints different text each time, so its digest covers only the unit's inputs.",
         "to have its text checked too, remove times and temporary paths, and sort any lines whose order varies",
     )
-    return check_approved_plan(context, lambda: replace(repeated, digest=context.execution_key))
+    return _confirm(context, replace(varying, digest=context.execution_key))
+
+
+def _confirm(context: ExecutionContext, planned: Planned) -> Failed | AwaitingApproval | None:
+    return check_approved_plan(context, lambda: planned)
 
 
 def _run_captured(argv: Sequence[str], unit: ResolvedUnit, context: ExecutionContext) -> ToolResult:

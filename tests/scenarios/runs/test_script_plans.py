@@ -40,9 +40,10 @@ def test_a_bound_plan_that_varies_stops_once_with_a_digest_that_works(world):
     world.environment().unit("db", plan="echo $$", approval={"mode": "manual", "bind": "plan"}).initialise()
     plan = saved_plan(world)
 
-    digest = world.reconcile(plan, "--approve=db", exits=2).unit("db")["changeDigest"]
+    stopped = world.reconcile(plan, "--approve=db", exits=2).unit("db")
 
-    assert world.reconcile(plan, f"--approve=db={digest}").verdicts() == {"db": "executed"}
+    assert "its text differs each time" in stopped["detail"]
+    assert world.reconcile(plan, f"--approve=db={stopped['changeDigest']}").verdicts() == {"db": "executed"}
 
 
 def test_a_stable_plan_stops_if_it_changes_or_fails_after_its_review(world):
