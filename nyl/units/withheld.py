@@ -168,7 +168,7 @@ class Choices(Struct, frozen=True):
         if not covers(self.admitted, withheld.variable):
             listing = f"allow it in the environment's `spec.admission.passthrough`, {listing}"
         unsetting = "unset it on the runner, or set it to `null` in `spec.env.values`"
-        fix = f"to use it, {withheld.alternative or listing}; to run without it, {unsetting}"
+        fix = f"to use it in this unit, {withheld.alternative or listing}; to run without it, {unsetting}"
         return f"{fix}; a new `spec.env` must repeat the default from nyl.toml" if self.inherits_env else fix
 
     def warning(self, withheld: Withheld) -> Diagnostic:

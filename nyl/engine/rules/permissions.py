@@ -212,7 +212,7 @@ def _is_reviewed_by_key(planned: Planned, permission: Permission) -> bool:
 
 def _unreviewed(cause: Cause, why: str, planned: Planned, ceiling: Ceiling) -> Stop:
     if cause is Cause.OUTSIDE_PLAN and planned.digest == ceiling.key:
-        why = "its text differs each time, so approve the digest of its inputs, which stays the same"
+        why = "the `plan` step prints different text each time, so approve the digest of the unit's inputs"
     elif ceiling.digest not in (None, planned.digest):
         why += f"; the reviewed digest began with {str(ceiling.digest).partition(':')[2][:12]}"
     return Stop(cause, f"{NOT_REVIEWED}: {why}; the new digest is {planned.digest}", _APPROVAL_OF_PLAN)

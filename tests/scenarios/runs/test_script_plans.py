@@ -42,7 +42,7 @@ def test_a_bound_plan_that_varies_stops_once_with_a_digest_that_works(world):
 
     stopped = world.reconcile(plan, "--approve=db", exits=2).unit("db")
 
-    assert "its text differs each time" in stopped["detail"]
+    assert "approve the digest of the unit's inputs" in stopped["detail"]
     assert world.reconcile(plan, f"--approve=db={stopped['changeDigest']}").verdicts() == {"db": "executed"}
 
 
