@@ -147,6 +147,7 @@ def as_developer(world: World, script: str) -> str:
     return shlex.join(["env", "-i", *variables, "sh", "-ec", f"cd '{world.root}'; {script}"])
 
 
+@pytest.mark.long
 def test_a_merge_deploys_in_one_run_and_destroys_only_what_was_seen(shop: Shop, world: World, act: Act) -> None:
     disks = shop.deployed("disk", "id")
 
@@ -194,6 +195,7 @@ def test_a_merge_deploys_in_one_run_and_destroys_only_what_was_seen(shop: Shop, 
     assert '"result":"waived"' in world.git("log", "-1", "--format=%B", "FETCH_HEAD")
 
 
+@pytest.mark.long
 def test_the_gate_promotes_only_the_reviewed_state_and_checks_its_evidence_again(promoting: World, act: Act) -> None:
     world, attest = promoting, "attest -e dev --name qa --result"
 
@@ -221,6 +223,7 @@ def test_the_gate_promotes_only_the_reviewed_state_and_checks_its_evidence_again
     assert production("promotions/release") == record
 
 
+@pytest.mark.long
 def test_a_job_that_is_rerun_after_its_pull_request_closed_creates_no_preview(world: World, act: Act) -> None:
     state = world.tmp / "pr-7.tfstate"
     spec = {"source": {"path": "web"}, "backend": {"path": f"{world.tmp}/{{{{ environment.metadata.name }}}}.tfstate"}}

@@ -193,6 +193,7 @@ def headlines(server: GitHubServer) -> list[str]:
     return [comment.body.split("\n")[1] for comment in server.comments]
 
 
+@pytest.mark.long
 def test_each_pull_request_of_a_push_is_compared_with_its_own_plan_and_gets_the_result(
     plans: Plans, server: GitHubServer, world: World, sha: str
 ) -> None:

@@ -21,6 +21,7 @@ def before_gate(github):
     return "".join(step.summary for job in github.jobs[-len(github.started) : -1] for step in job.steps)
 
 
+@pytest.mark.long
 def test_a_merge_lists_its_commit_and_a_rollback_removes_it(world, github):
     world.environment("production").unit("app").nyl("init", "--github")
     world.initialise("production").reconcile("-e", "production")
@@ -33,6 +34,7 @@ def test_a_merge_lists_its_commit_and_a_rollback_removes_it(world, github):
     assert f"/compare/{old}...{new}>)\n\n```diff\n- {new[:8]} Thank @mona (#1)\n```" in before_gate(github)
 
 
+@pytest.mark.long
 def test_a_deletion_stays_above_the_pull_requests_of_a_promotion(world, github):
     path = {"from": {"environment": "dev"}, "to": {"environment": "production"}}
     world.environment("dev").environment("production", source={"fromPromotion": {"path": "release"}})

@@ -58,6 +58,7 @@ def start(world, *environments):
     return world.git("rev-parse", "HEAD")
 
 
+@pytest.mark.long
 def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a_fix(world, github):
     github.reviewed = ("production",)
     start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
@@ -99,6 +100,7 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert live(world) == "v3"
 
 
+@pytest.mark.long
 def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):
     good = start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
 
@@ -114,6 +116,7 @@ def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):
     assert any("`production`, **reject them**" in step.summary for step in github.jobs[-2].steps)
 
 
+@pytest.mark.long
 def test_without_a_reviewer_a_manual_unit_and_a_teardown_wait_for_their_digests(world, github):
     start(release(world.environment("production"), "v1", approval="manual"), "production")
     world.reconcile("-e", "production", "--approve", "app")
@@ -126,6 +129,7 @@ def test_without_a_reviewer_a_manual_unit_and_a_teardown_wait_for_their_digests(
     assert (live(world), (world.tmp / "torn-down").exists()) == ("v1", True)
 
 
+@pytest.mark.long
 @pytest.mark.tools
 @pytest.mark.parametrize(("choice", "keeps_disk"), [("To keep the resources", True), ("To apply them", False)])
 def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github, choice, keeps_disk):
@@ -147,6 +151,7 @@ def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github,
     assert (live(world), '"disk"' in (world.tmp / "infra.tfstate").read_text()) == ("v1", keeps_disk), github.log
 
 
+@pytest.mark.long
 def test_a_later_stage_accepts_reached_commits_and_hotfixes_only(world, github):
     world.environment("staging").environment("production", protectedRefs=["main", "hotfix"])
     first = start(release(world, "v1"), "staging", "production")
@@ -177,6 +182,7 @@ def test_a_commit_that_lacks_the_environment_is_reported(world, github):
     assert "NYL-ENVIRONMENT-UNKNOWN" in summary(github)
 
 
+@pytest.mark.long
 def test_both_jobs_require_a_protected_commit(world, github):
     world.environment("production", protectedRefs=["main", "hotfix"], allowUnprotectedSource=True)
     start(release(world, "v1"), "production")
@@ -192,6 +198,7 @@ def test_both_jobs_require_a_protected_commit(world, github):
     assert (deploy(github, "hotfix"), github.gates, world.ran()) == (False, ["production"], [])
 
 
+@pytest.mark.long
 def test_a_release_branch_rolls_back_from_that_branch(world, github):
     world.environment("production", source={"revision": "release"}, protectedRefs=["release"])
     release(world, "v1", idempotent=True).commit(branch="release")

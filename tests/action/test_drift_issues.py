@@ -47,6 +47,7 @@ def verify(world: World, runner: Runners, server: GitHubServer) -> Verify:
     return run
 
 
+@pytest.mark.long
 def test_the_issue_follows_the_drift_until_it_is_repaired(world: World, server: GitHubServer, verify: Verify) -> None:
     for name in ("api", "web"):
         check = ["sh", "-c", f"[ -e '{world.tmp}/{name}' ] || exit 2"]

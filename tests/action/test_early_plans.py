@@ -70,6 +70,7 @@ def test_a_consumer_does_not_wait_for_a_producer_in_its_own_stage(world):
     assert consumer["environments"]["eu"]["units"]["app"]["action"] == "execute"
 
 
+@pytest.mark.long
 def test_a_data_source_defers_an_environment_that_has_work_or_can_get_some(world):
     tools.tofu()
     later = ("idle", "new", "removing", "reader")

@@ -136,6 +136,7 @@ def test_a_project_that_only_plans_is_not_told_that_a_merge_applies_pending_chan
     assert "the run after" not in comment
 
 
+@pytest.mark.long
 def test_only_a_warning_that_the_base_branch_lacks_gets_a_comment(world, github):
     deploy_roots(world)
     world.remove("live/dev/network/main.tf").commit()  # another repository owns its state now
@@ -169,6 +170,7 @@ def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
     assert "state init" not in comment.body
 
 
+@pytest.mark.long
 def test_the_guides_gate_without_reviewers_keeps_merges_green_and_stops_replacements(world, github):
     production = "environments/production.yaml"
     world.write(production, code_block("docs/integrations/github-setups.md", f"# {production}")).environment()
@@ -190,6 +192,7 @@ def test_the_guides_gate_without_reviewers_keeps_merges_green_and_stops_replacem
     assert (world.tmp / "production.tfstate").read_text() == deployed
 
 
+@pytest.mark.long
 def test_a_root_that_cannot_be_planned_is_disabled_and_enabled_as_the_comments_say(world, github):
     world.remove("nyl.toml")
     for name in ("dev", "prod"):

@@ -33,6 +33,7 @@ def github(world: World) -> Iterator[Hosting]:
         yield Hosting(host)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("separate", ["false", "true"])
 def test_only_a_tested_or_promoted_commit_is_deployed(promoting: World, github: Hosting, separate: str) -> None:
     image = f"{promoting.tmp}/image"

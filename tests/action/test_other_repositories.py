@@ -123,6 +123,7 @@ def test_the_error_for_an_inaccessible_repository_names_the_setting(host: GitHos
     assert host.tokens(MODULES) <= {"expired-token"}
 
 
+@pytest.mark.long
 def test_dependabots_check_names_the_secret_to_set(world: World, host: GitHost) -> None:
     world.environment(state={"repository": {"repoURL": host.add("acme/state")}})
     sha = world.write("nyl.toml", '[github]\ngit_token = "STATE_TOKEN"\n').commit()
@@ -142,6 +143,7 @@ def test_a_push_with_a_read_only_token_names_the_permission(world: World, host: 
     assert "`Contents: Read and write` for the token in `github.git_token`" in cause.fix
 
 
+@pytest.mark.long
 def test_the_manuals_examples_deploy_with_a_private_state_submodule_and_module(world: World, host: GitHost) -> None:
     settings, environment, setup = examples(host, "Other repositories")
     host.add("acme/state")
@@ -191,7 +193,7 @@ def test_every_nyl_step_receives_the_token_and_the_packages(world: World) -> Non
     assert {(each["git-token"], each["packages"]) for each in inputs} == {("${{ secrets.T }}", "a==1\n./b")}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nyl_and_the_manuals_driver_package_are_installed_once(world: World, host: GitHost) -> None:
     example = ACTION / "examples/driver-package"
     files = world.git("ls-files", cwd=example).splitlines()

@@ -83,6 +83,7 @@ def test_a_denied_unit_fails_in_the_reconcile_and_other_units_deploy(world: Worl
     assert job("deploy.plan", push(sha), inputs={"environment": "dev"}).failed
 
 
+@pytest.mark.long
 def test_only_a_digest_that_a_person_passed_waives_a_policy(world: World, job: Jobs) -> None:
     policy(bucket(world.environment(), "public"), command="false", enforcement="approval").unit("stays")
     sha = world.initialise().git("rev-parse", "HEAD")
@@ -104,6 +105,7 @@ def test_only_a_digest_that_a_person_passed_waives_a_policy(world: World, job: J
     assert deployed_acl(world) is None
 
 
+@pytest.mark.long
 def test_the_preview_of_a_teardown_waives_no_policy(world: World, job: Jobs) -> None:
     bucket(world.environment(), "public").initialise().reconcile()
     event = workflow_dispatch(policy(world, command="false", enforcement="approval").commit())

@@ -98,6 +98,7 @@ def test_any_job_of_a_pull_request_follows_its_current_state(world: World, githu
     assert (github.api.comments, plan.body.endswith("A plan")) == ([plan, comment], True)
 
 
+@pytest.mark.long
 def test_a_preview_exists_while_its_pull_request_has_the_label(world: World, github: Hosting) -> None:
     world.write("nyl.toml", f'{SETTINGS}label = "Let\'s: see"').nyl("update", "github")
     request = Pull()
@@ -120,6 +121,7 @@ def test_a_preview_exists_while_its_pull_request_has_the_label(world: World, git
     assert (github.preview(pushed), github.started, services(world)) == (True, ["Preview"], [])
 
 
+@pytest.mark.long
 def test_the_comment_shows_a_failed_test_and_a_producer_that_was_removed(world: World, github: Hosting) -> None:
     world.unit("net", writes={"id": "1"}).initialise()
     script = """echo '{"smoke": "fail"}' > $NYL_ATTESTATIONS"""
@@ -177,6 +179,7 @@ def test_a_branch_without_the_project_is_told_to_update_and_can_be_closed(github
     assert github.preview(event), github.log
 
 
+@pytest.mark.long
 def test_a_failed_preview_is_pruned_after_its_template_is_deleted(world: World, github: Hosting) -> None:
     key = {"passthrough": ["PREVIEW_KEY"], "optional": ["PRODUCTION_KEY"]}
     service(world, script='echo "$PREVIEW_KEY/${PRODUCTION_KEY-unset}" >&2; exit 1', env=key)
@@ -196,6 +199,7 @@ def test_a_failed_preview_is_pruned_after_its_template_is_deleted(world: World, 
     world.remove(PREVIEW_WORKFLOW).nyl("update", "github", "--check")
 
 
+@pytest.mark.long
 def test_the_comment_of_a_kept_preview_has_both_fixes(world: World, github: Hosting) -> None:
     world.unit("db", teardown="echo DROP $NYL_ENVIRONMENT | cat", labels=PREVIEWED).initialise().reconcile()
     request = Pull()

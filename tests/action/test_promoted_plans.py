@@ -54,6 +54,7 @@ def test_the_inputs_of_a_plan_only_run_deploy_its_commit_after_another_merge(wor
         assert advice in github.log + summary(github)
 
 
+@pytest.mark.long
 def test_a_hotfix_is_planned_and_then_deployed_without_a_promotion(world, github):
     world.environment().environment("staging", source=PROMOTED, protectedRefs=["main", "hotfix"])
     pipeline.declare_path(world, values={}).unit("app").nyl("init", "--github")

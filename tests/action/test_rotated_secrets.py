@@ -32,6 +32,7 @@ def deploy(world, github, settings):
     world.reconcile("-e", "prod")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("settings", ["", "[github]\nseparate_plans = true\n"], ids=["one job", "separate jobs"])
 def test_only_the_pull_request_that_rotates_a_promoted_secret_gets_the_warning(world, github, settings):
     deploy(world, github, settings)
@@ -45,6 +46,7 @@ def test_only_the_pull_request_that_rotates_a_promoted_secret_gets_the_warning(w
     assert len(github.api.comments) == 1
 
 
+@pytest.mark.long
 def test_a_rotation_is_the_work_of_its_pull_request_and_its_merge_deploys_it(world, github):
     deploy(world, github, "redeploy = true\n")
     for name in ("dev", "prod"):

@@ -19,6 +19,7 @@ resource "terraform_data" "task" { triggers_replace = var.image }
 """
 
 
+@pytest.mark.long
 def test_a_stop_suggests_the_field_and_the_pull_request_that_adds_it_shows_the_replacement(world):
     tools.tofu()
     variables = {"image": from_unit("build", "image")}

@@ -184,6 +184,7 @@ def test_python_finds_its_shared_library_outside_its_build_prefix(world: World, 
     assert f"{prefix}/lib" in (world.tmp / "runner-temp/nyl-program/nyl").read_text().replace("\\", "")
 
 
+@pytest.mark.long
 def test_the_runners_own_python_installs_nyl_but_no_package_that_replaces_a_locked_one(
     world: World, runner: Runners
 ) -> None:

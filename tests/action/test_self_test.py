@@ -43,6 +43,7 @@ def failed_steps(job):
     return [step.name for step in job.steps if step.outcome == "failure"]
 
 
+@pytest.mark.long
 def test_a_push_creates_a_preview_and_leaves_no_ref(world, host):
     refs = world.refs()
 
@@ -81,6 +82,7 @@ def test_a_rejected_ref_fails_the_job(world, host, update, step):
     assert step in failed_steps(self_test(host, pushed(host)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "step"), [("POST", "Check the posted comment"), ("PATCH", "Check the updated comment")]
 )
@@ -90,6 +92,7 @@ def test_a_rejected_comment_fails_the_job(host, method, step):
     assert failed_steps(self_test(host, proposed(host))) == [step]
 
 
+@pytest.mark.long
 def test_an_outdated_run_leaves_the_comment_to_the_newer_one(host):
     event = proposed(host)
     host.github.pulls = [Pull(head_sha="f" * 40)]

@@ -105,6 +105,7 @@ def deployed(directory, declare, *, separate):
     return world
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("declare", "separate"),
     [(shared_stage, False), (remote_state, False), (unpinned_source, False), (fingerprint, False), (fingerprint, True)],

@@ -49,6 +49,7 @@ def generate(world, *environments):
     return world.initialise(*environments)
 
 
+@pytest.mark.long
 def test_a_merge_takes_one_run_and_one_review_and_no_approval_passes_a_failed_stage(world, github):
     tools.tofu()
     modules, state = github.host.add("acme/modules", {"disk/main.tf": DISK}), github.host.add("acme/state")
@@ -119,6 +120,7 @@ def deployed_pipeline(world, script=""):
     return world.forget()
 
 
+@pytest.mark.long
 def test_a_merge_starts_jobs_only_where_there_is_work(world, github):
     deployed_pipeline(world).write("README.md", "Shop").commit(push=False)
     assert (github.merge(), github.started) == (True, [FIRST]), github.log
@@ -142,6 +144,7 @@ def test_a_merge_starts_jobs_only_where_there_is_work(world, github):
     assert (github.merge(), github.started) == (False, [FIRST, "Reconcile staging"]), github.log
 
 
+@pytest.mark.long
 def test_a_revert_drops_no_environment_while_the_reverted_change_is_being_applied(world, github):
     started, gate = world.tmp / "started", world.tmp / "gate"
     os.mkfifo(started)
@@ -161,6 +164,7 @@ def test_a_revert_drops_no_environment_while_the_reverted_change_is_being_applie
     assert github.started == ["Plan dev", "Reconcile dev", "Plan staging", "Plan production"]
 
 
+@pytest.mark.long
 def test_environments_with_separate_credentials_are_planned_in_parallel(world, github):
     github.secrets = {"DEV_KEY": "dev-secret", "PRODUCTION_KEY": "production-secret"}
     sections = (f'[github.environments.{name}]\nsecrets = ["KEY={name.upper()}_KEY"]\n' for name in PIPELINE[::2])
@@ -175,6 +179,7 @@ def test_environments_with_separate_credentials_are_planned_in_parallel(world, g
     assert (github.merge(), github.started) == (False, [*first, "Reconcile dev"]), github.log
 
 
+@pytest.mark.long
 def test_a_consumer_is_planned_after_its_producer_is_deployed(world, github):
     for name in ENVIRONMENTS:
         world.environment(name, unitSelector={"matchLabels": {"in": name}})
@@ -187,6 +192,7 @@ def test_a_consumer_is_planned_after_its_producer_is_deployed(world, github):
     assert "production" not in github.jobs[0].step("plan").summary
 
 
+@pytest.mark.long
 def test_an_operation_carries_no_change_past_a_failed_stage(world, github):
     world.environment("staging").environment("production").unit("app").unit("dns", idempotent=True)
     world.unit("after", dependsOn=["app"])
@@ -208,6 +214,7 @@ def test_an_operation_carries_no_change_past_a_failed_stage(world, github):
     assert 'plan: "sha256:' in world.message(environment="production")
 
 
+@pytest.mark.long
 def test_a_reviewer_approves_manual_units_but_no_teardown_and_no_unseen_plan(world, github):
     world.environment("production").unit("old", teardown=["true"])
     generate(world, "production").reconcile("-e", "production")
@@ -227,6 +234,7 @@ def test_a_reviewer_approves_manual_units_but_no_teardown_and_no_unseen_plan(wor
     assert (approval["by"], approval["identity"]) == (["mona"], "verified")
 
 
+@pytest.mark.long
 def test_an_approval_continues_with_the_later_stages_and_applies_to_one_environment(world, github):
     github.reviewed = ()
     generate(
@@ -249,6 +257,7 @@ def test_a_mistake_in_the_form_deploys_nothing(world, github, form, error):
     assert (error in github.log, github.gates) == (True, [])
 
 
+@pytest.mark.long
 def test_the_merge_that_adds_an_environment_deploys_the_later_stages(world, github):
     generate(world.environment("production").unit("a"), "production")
     world.environment("staging").nyl("update", "github")
@@ -266,6 +275,7 @@ def test_a_promoted_environment_is_approved_on_its_own(promoting, github):
     assert github.started == [FIRST, "Reconcile production"]
 
 
+@pytest.mark.long
 def test_a_release_branch_plans_and_deploys_only_its_environment(world, github):
     world.environment("staging").environment("production", source={"revision": "release"}, protectedRefs=["release"])
     generate(world.unit("a"), "staging", "production")
@@ -296,6 +306,7 @@ def test_a_release_branch_plans_and_deploys_only_its_environment(world, github):
     assert "on main, it has another source" in github.log
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("waiting", ENVIRONMENTS)
 def test_a_followed_branch_that_moves_during_a_run_does_not_bypass_its_stages(world, github, waiting):
     generate(
@@ -320,6 +331,7 @@ def test_a_job_is_superseded_if_its_tag_is_reverted_while_it_waits(world, github
     assert (world.ran(), is_superseded(github)) == ([], True)
 
 
+@pytest.mark.long
 def test_a_private_publication_repository_gets_only_the_configured_token(world, github):
     url = github.host.add("acme/deploy", {"README": ""})
     PublicationWorld(world.tmp)

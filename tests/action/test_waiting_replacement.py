@@ -44,6 +44,7 @@ def merge_as(github, account):
     return github.merge()
 
 
+@pytest.mark.long
 def test_a_waiting_replacement_outlasts_other_merges_until_its_digest_is_approved(world, github):
     disk, task = resource_id(world, "disk"), resource_id(world, "task")
 

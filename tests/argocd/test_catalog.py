@@ -2,9 +2,12 @@
 
 import re
 
+import pytest
+
 from tests.support.worlds.rollouts import claim, deployment, resource
 
 
+@pytest.mark.long
 def test_claim_templates_stay_synced_and_the_catalog_follows_its_settings_and_can_be_deleted(world, argocd):
     web = world.of("web")
     template = {"metadata": {"name": "data"}, "spec": claim()["spec"]}
@@ -23,6 +26,7 @@ def test_claim_templates_stay_synced_and_the_catalog_follows_its_settings_and_ca
     assert argocd.uids(web) == before
 
 
+@pytest.mark.long
 def test_the_printed_steps_move_a_tree_and_rename_its_target_without_recreating_anything(world, argocd):
     web, renamed = world.of("web"), f"{world.name}-new"
     # The old catalog has a finalizer, as in earlier releases.

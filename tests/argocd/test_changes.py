@@ -4,6 +4,7 @@ import json
 import re
 import uuid
 
+import pytest
 import yaml
 
 from tests.support.kubernetes.adoption import application
@@ -107,6 +108,7 @@ EDITS = {
 """An object's kind, and its fields before and after an edit. The last edit also adds its field to the CRD."""
 
 
+@pytest.mark.long
 def test_a_new_project_deploys_everyday_edits_as_a_plain_application_does(tmp_path, argocd):
     world = ClusterWorld(tmp_path, argocd).remove("nyl.toml")
     rendered, plain, url = f"{world.name}-nyl", f"{world.name}-plain", f"file://{world.origin}"
@@ -138,6 +140,7 @@ def test_a_new_project_deploys_everyday_edits_as_a_plain_application_does(tmp_pa
         previous = live
 
 
+@pytest.mark.long
 def test_fields_are_added_changed_and_removed_as_kubectl_does_it(world, argocd):
     web, twin = world.of("web"), world.of("twin")
     backup = {"type": "object", "properties": {"target": {"type": "string"}, "keep": {"type": "integer", "default": 7}}}
@@ -158,6 +161,7 @@ def test_fields_are_added_changed_and_removed_as_kubectl_does_it(world, argocd):
         assert _contents(world, web) == _contents(world, twin)
 
 
+@pytest.mark.long
 def test_webhooks_and_ignored_fields_stay_synced(world, argocd):
     web, edited = world.of("web"), world.of("edited")
     pod = "/spec/template/spec"

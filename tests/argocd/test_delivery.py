@@ -130,6 +130,7 @@ def github(shop):
         yield Hosting(host, machine={"KUBECONFIG": str(shop.kubeconfig)})
 
 
+@pytest.mark.long
 def test_a_merge_reaches_production_only_when_it_is_live_and_tested_in_staging(shop, github):
     def merge():
         """Return whether the run passed, the environments whose jobs started, and the smoke tests that ran."""

@@ -1,6 +1,9 @@
 """An object can outgrow client-side apply in a group that uses Argo CD's defaults."""
 
+import pytest
 
+
+@pytest.mark.long
 def test_an_object_that_outgrows_client_side_apply_gets_every_change(world, argocd):
     web = world.of("web")
     world.remove("units").group(syncDefaults="ArgoCD")

@@ -36,6 +36,7 @@ def world(tmp_path, argocd):
         argocd.forget(url)
 
 
+@pytest.mark.long
 def test_the_guide_keeps_every_object(world, argocd):
     commands = (block.text for block in blocks(PAGE) if block.language == "shell")
     convert, compare, publish, pause, switch, bootstrap, resume, delete = commands

@@ -40,6 +40,7 @@ def github(tmp_path, argocd):
         argocd.forget(url)
 
 
+@pytest.mark.long
 def test_two_pull_requests_preview_a_chart_beside_staging_and_leave_nothing(github, argocd):
     world = github.world
     _follow_page(github)

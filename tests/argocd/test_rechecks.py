@@ -1,10 +1,13 @@
 """A reconcile checks `healthy` again after a change to one of the publication's producers."""
 
+import pytest
+
 from tests.support.worlds.rollouts import deployment
 
 REPORT = """echo '{"works": "pass"}' > "$NYL_ATTESTATIONS\""""
 
 
+@pytest.mark.long
 def test_healthy_is_checked_again_without_an_approval_or_a_new_publication(world, argocd):
     world.unit("db", arguments=["small"]).release("web", deployment()).publication(dependsOn=["db"]).deploy("web")
     world.publication(dependsOn=["db"], attestations=[{"name": "healthy"}], approval="manual")

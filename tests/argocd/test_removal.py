@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.support.servers.argocd import ARGO
 from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, hook
 
@@ -20,6 +22,7 @@ def held(job):
     return job | {"metadata": job["metadata"] | {"finalizers": ["example.com/held"]}}
 
 
+@pytest.mark.long
 def test_a_removed_group_starts_its_delete_hooks_and_loses_its_workloads_and_project(world, argocd):
     web, db = world.of("web"), world.of("db")
     world.group(
@@ -46,6 +49,7 @@ def test_a_removed_group_starts_its_delete_hooks_and_loses_its_workloads_and_pro
     assert argocd.uids(web, db).keys() == {web, db}
 
 
+@pytest.mark.long
 def test_each_printed_command_lets_a_removal_that_needs_confirmation_continue(world, argocd):
     web, db, old, extra = map(world.of, ("web", "db", "old", "extra"))
     world.release("web", deployment(), additionalNamespaces=[extra]).release("db", claim()).release("old", deployment())
@@ -73,6 +77,7 @@ def test_each_printed_command_lets_a_removal_that_needs_confirmation_continue(wo
     assert argocd.uids(db) == before
 
 
+@pytest.mark.long
 def test_a_retained_namespace_and_an_empty_release_leave_their_applications_synced(world, argocd):
     web, db, extra = map(world.of, ("web", "db", "extra"))
     policy = {"automated": AUTOMATED["automated"] | {"allowEmpty": True}}

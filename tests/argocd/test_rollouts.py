@@ -4,6 +4,8 @@ import re
 import signal
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from tests.support.faults.crashes import kill
 from tests.support.servers.argocd import ARGO
 from tests.support.servers.image_registry import buildah_environment, image_registry
@@ -125,6 +127,7 @@ def test_an_image_is_promoted_only_after_a_healthy_rollout_and_a_smoke_test(worl
     assert world.git("rev-parse", "HEAD")[:7] in world.nyl("promote", "to-prod").stdout
 
 
+@pytest.mark.long
 def test_an_interrupted_wait_keeps_the_publication_and_verify_records_the_result(world, argocd):
     def waiting(version):
         world.release("web", deployment(version)).commit()
@@ -163,6 +166,7 @@ def test_an_interrupted_wait_keeps_the_publication_and_verify_records_the_result
     assert world.reconcile().verdicts() == {"kubernetes": "executed", "smoke": "executed"}
 
 
+@pytest.mark.long
 def test_a_failed_hook_fails_the_rollout_and_its_fix_needs_a_manual_sync(world, argocd):
     web = world.of("web")
     world.group(syncPolicy=AUTOMATED | {"retry": {"limit": 1, "backoff": {"duration": "1s"}}})
@@ -180,6 +184,7 @@ def test_a_failed_hook_fails_the_rollout_and_its_fix_needs_a_manual_sync(world, 
     verify_until_healthy(world, argocd)
 
 
+@pytest.mark.long
 def test_a_reverted_migration_and_a_kept_volume_pass_but_a_rejected_manifest_fails(world, argocd):
     data = claim()
     data["metadata"]["annotations"] = {"argocd.argoproj.io/sync-options": "Prune=false"}
@@ -206,6 +211,7 @@ def test_a_reverted_migration_and_a_kept_volume_pass_but_a_rejected_manifest_fai
     assert healthy(world) == "fail"
 
 
+@pytest.mark.long
 def test_a_degraded_rollout_may_recover_and_a_stuck_sync_is_named(world, argocd):
     web = world.of("web")
     world.publication(attestations=HEALTHY).release("web", deployment()).deploy("web")
@@ -231,6 +237,7 @@ def test_a_degraded_rollout_may_recover_and_a_stuck_sync_is_named(world, argocd)
     assert healthy(world) == "pass"
 
 
+@pytest.mark.long
 def test_verify_revokes_a_pass_after_a_manual_rollback(world, argocd):
     web = world.of("web")
 
@@ -257,6 +264,7 @@ def test_verify_revokes_a_pass_after_a_manual_rollback(world, argocd):
     assert "NYL-PROMOTE-NO-EVIDENCE" in world.nyl("promote", "to-prod", exits=2).stderr
 
 
+@pytest.mark.long
 def test_an_old_status_passes_only_if_argo_cd_is_known_to_be_running(world, argocd):
     web, settings = world.of("web"), "/api/v1/namespaces/argocd/configmaps/argocd-cm"
 
@@ -293,6 +301,7 @@ def test_an_old_status_passes_only_if_argo_cd_is_known_to_be_running(world, argo
     assert verified() == ("healthy", "pass")
 
 
+@pytest.mark.long
 def test_an_unchanged_application_passes_and_removals_wait_for_their_confirmation(world, argocd):
     web, old = world.of("web"), world.of("old")
     world.publication(attestations=HEALTHY).release("web", deployment()).release("old", deployment()).deploy(
@@ -326,6 +335,7 @@ def test_an_unchanged_application_passes_and_removals_wait_for_their_confirmatio
     assert f"observed: 2 Applications (argocd/{old}, argocd/{web}) are gone" in world.message()
 
 
+@pytest.mark.long
 def test_observe_waits_for_an_application_whose_earlier_removal_is_stuck(world, argocd):
     web = world.of("web")
     world.publication(teardownWait={"strategy": "observe"}).release("web", deployment()).deploy("web")

@@ -19,6 +19,7 @@ def bootstrap(world, target, *applications):
     world.argocd.wait_until_synced(f"{target}-catalog", *applications)
 
 
+@pytest.mark.long
 def test_a_copied_target_leaves_the_first_ones_objects(shared, argocd):
     world, (prod, staging) = shared.world, shared.targets
     shared.group("shop", namespace={"policy": "Automatic"}).release("shop", world.name, claim())
@@ -40,6 +41,7 @@ def test_a_copied_target_leaves_the_first_ones_objects(shared, argocd):
     assert argocd.uids(world.name) == before
 
 
+@pytest.mark.long
 def test_a_group_moves_into_a_namespace_that_another_target_uses(shared, argocd):
     world, (prod, staging) = shared.world, shared.targets
     settings = {"applicationNameTemplate": PER_TARGET, "namespace": {"policy": "Automatic"}}

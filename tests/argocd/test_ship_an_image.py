@@ -3,6 +3,8 @@
 import json
 from functools import partial
 
+import pytest
+
 from tests.support.environment import clean_environment
 from tests.support.manual import Step, run_script, shows, steps
 from tests.support.servers.image_registry import buildah_environment, image_registry
@@ -23,6 +25,7 @@ git commit -qam 'Wait briefly' && git push -q origin main
 """
 
 
+@pytest.mark.long
 def test_production_gets_the_tested_image_and_a_crash_is_rolled_back(tmp_path, argocd):
     argocd.api.write_kubeconfig(tmp_path / "home/.kube/config")
     (tmp_path / "shop").mkdir()

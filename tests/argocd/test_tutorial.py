@@ -30,6 +30,7 @@ def origin(tmp_path, argocd, environ):
         argocd.forget(server.url("shop.git"))
 
 
+@pytest.mark.long
 def test_each_step_updates_staging_in_place_and_its_teardown_leaves_production(tmp_path, argocd, environ, origin):
     scripts = (
         step.script.replace("repoURL: ../shop.git", f"repoURL: {origin}") for page in PAGES for step in steps(page)

@@ -54,6 +54,7 @@ def test_an_upgrade_changes_no_workload_and_runs_no_hook(world, argocd):
     assert _versions(argocd) == before
 
 
+@pytest.mark.long
 def test_an_upgrade_delivers_a_missed_removal_although_argo_cd_has_cached_its_diff(tmp_path, argocd):
     world = RolloutWorld(tmp_path, argocd).remove("units").group(syncPolicy={"automated": {}})
     web, stopped = world.of("web"), deployment()
@@ -80,6 +81,7 @@ def test_an_upgrade_delivers_a_missed_removal_although_argo_cd_has_cached_its_di
     assert _differences(world) == []
 
 
+@pytest.mark.long
 def test_a_group_that_switches_to_argo_cds_defaults_keeps_its_objects_and_removes_fields(tmp_path, argocd):
     world = RolloutWorld(tmp_path, argocd).remove("units")
     web, labelled, edited = world.of("web"), deployment(), deployment()

@@ -211,7 +211,7 @@ def test_every_example_is_in_a_script() -> None:
     assert examples - lines == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_examples_that_edit_a_project(world: World) -> None:
     _run(world, _NEW_PROJECT)
 

@@ -84,7 +84,7 @@ def offered(world: World) -> World:
     return world
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_pre_commit_framework_runs_both_hooks(offered: World) -> None:
     manifest = [sys.executable, "-m", "pre_commit", "validate-manifest", str(ROOT / ".pre-commit-hooks.yaml")]
     subprocess.run(manifest, cwd=offered.root, env=offered.environ, check=True)

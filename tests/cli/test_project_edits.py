@@ -10,7 +10,7 @@ from tests.support.worlds import pipeline
 from tests.support.worlds.world import World
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_fresh_project_plans_and_reconciles_immediately(tmp_path: Path) -> None:
     environ = clean_environment(tmp_path / "home")
 
@@ -117,7 +117,7 @@ def test_a_new_environment_does_not_select_the_units_of_another(world: World) ->
     assert "app: shop\n      stage: demo\n" in (world.project / "environments/demo.yaml").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_deleted_environment_with_units_stays_visible(world: World) -> None:
     pair = world.pair().environment("other").initialise("dev", "other")
     pair.reconcile("-e", "dev")

@@ -60,7 +60,7 @@ def test_status_calls_only_new_environments_not_initialized(world: World) -> Non
     assert "fix: if nyl has deployed gone before, restore" in ended.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_init_takes_an_author(world: World) -> None:
     world.pair().commit()
     no_identity = {"GIT_CONFIG_GLOBAL": "/dev/null"}

@@ -55,6 +55,7 @@ def test_fixes_are_imperatives_in_lower_case_without_a_full_stop() -> None:
     assert [fix for fix in fixes if fix[0].isupper() or fix.endswith(".")] == []
 
 
+@pytest.mark.long
 def test_commands_in_messages_are_typed() -> None:
     """Only `Sentence("run ", command("plan", name))` gets --local, and becomes a workflow on GitHub."""
     assert untyped_commands('fix = f"run `nyl plan -e {name}`"\nfix = f"run `nyl promote {path}`"') == [1, 2]

@@ -48,7 +48,7 @@ def work(world: World, units: int) -> Counter[str]:
     return lines + executed_lines(plan_and_reconcile)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_function_does_work_for_each_pair_of_units(tmp_path):
     small, medium, large = (work(World(tmp_path / str(size)), size * STEP) for size in (1, 2, 3))
     # The second difference of a linear count is 0. One line for each pair of units makes it 2 * STEP**2,

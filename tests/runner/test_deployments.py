@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.support.runner.archives import HOSTED_ACTION
 from tests.support.worlds.declarations import resource
 
@@ -13,6 +15,7 @@ resource "terraform_data" "disk" {}
 """
 
 
+@pytest.mark.long
 def test_the_hosted_action_installs_nyl_and_posts_a_plan_without_a_state(world, github):
     github.installs = True
     world.environment().commit()
@@ -50,6 +53,7 @@ def test_the_local_action_installs_nyl_and_the_merge_applies_its_plan(world, git
     world.nyl("status", "-e", "dev")
 
 
+@pytest.mark.long
 def test_a_cancelled_job_leaves_its_results_for_the_next_run(world, github):
     started = world.tmp / "started"
     github.cancel_when = started.exists

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 import yaml
 
 from nyl.project.scaffold.workflow_check import LOCAL_ACTION
@@ -51,6 +52,7 @@ def test_the_runner_obeys_a_units_mask_and_none_of_its_other_commands(world, git
     assert PASSWORD not in published
 
 
+@pytest.mark.long
 def test_a_merge_is_deployed_although_the_runner_drops_the_route(world, github):
     github.secrets = {"CONFIG": "\n".join([*'[]{}",\\', "true", "dev"])}
     world.environment().unit("app").write("nyl.toml", '[github]\nsecrets = ["CONFIG"]\n').nyl("init", "--github")

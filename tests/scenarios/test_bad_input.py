@@ -190,6 +190,7 @@ def test_a_cache_that_cannot_be_written_only_costs_time(pair: World) -> None:
     assert pair.reconcile().verdicts() == {"database": "executed", "migrate": "executed"}
 
 
+@pytest.mark.long
 def test_on_a_full_disk_nothing_starts_and_nothing_is_lost(tmp_path: Path) -> None:
     world = World(tmp_path, remote=False).pair().initialise()
     shutil.rmtree(world.project / ".nyl", ignore_errors=True)

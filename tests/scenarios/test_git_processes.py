@@ -114,6 +114,7 @@ def test_followed_tags_are_not_pushed(pair: World) -> None:
     assert not [ref for ref in pair.refs() if ref.startswith("refs/tags/")]
 
 
+@pytest.mark.long
 def test_the_environment_of_a_hook_does_not_redirect_git(pair: World) -> None:
     decoy = Decoy.lay(pair.tmp / "decoy", pair.environ)
     before = decoy.bytes()
@@ -170,6 +171,7 @@ def test_a_remote_that_rejects_one_ref_leaves_no_partial_state(pair: World, refu
         assert after == before
 
 
+@pytest.mark.long
 def test_a_remote_without_atomic_pushes_is_rejected_before_anything_runs(pair: World) -> None:
     pair.git("config", "receive.advertiseAtomic", "false", cwd=pair.origin)
     pair.nyl("reconcile", "-e", "dev", exits=1)

@@ -37,6 +37,7 @@ def hooked(world: World) -> World:
     return world
 
 
+@pytest.mark.long
 def test_the_pushed_commit_decides_and_not_the_working_tree(hooked: World) -> None:
     hooked.unit("migrate", **NOBODY).commit(push=False)
     hooked.pair()
@@ -51,6 +52,7 @@ def test_the_pushed_commit_decides_and_not_the_working_tree(hooked: World) -> No
     assert f"nyl: checked the project at {tip[:12]} for refs/heads/main: valid" in message
 
 
+@pytest.mark.long
 def test_only_nyl_pushes_its_refs(hooked: World) -> None:
     hooked.nyl("state", "init", "-e", "dev")
     before = hooked.refs()
@@ -137,6 +139,7 @@ def test_an_earlier_hook_receives_all_input_and_runs_first(world: World, code: i
     assert len(lines) == 3
 
 
+@pytest.mark.long
 def test_hooks_that_run_each_other_end(hooked: World) -> None:
     hook = hooked.root / ".git" / "hooks" / "pre-push"
     hook.with_name("pre-push.before-nyl").symlink_to("pre-push")
@@ -201,6 +204,7 @@ def test_commands_that_need_no_project_load_none(hooked: World, reported: str, c
     assert not imported & {"yaml", "jinja2", "jsonschema", "rich", "requests", project_checks.__name__}
 
 
+@pytest.mark.long
 def test_previously_checked_files_load_no_parser(hooked: World) -> None:
     hooked.unit("more").commit(push=False)
     reported = f"HEAD {hooked.git('rev-parse', 'HEAD')} refs/heads/main {hooked.git('rev-parse', 'HEAD~1')}\n"
@@ -220,6 +224,7 @@ def test_a_hostile_configuration_delays_and_changes_nothing(hooked: World) -> No
     assert hostile.caught() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("blocks", "leaves", "goes"), [(False, True, True), (True, True, False), (True, False, True)])
 def test_plans_are_shown_and_block_only_where_units_leave_and_that_is_requested(
     hooked: World, blocks: bool, leaves: bool, goes: bool
@@ -245,6 +250,7 @@ def _fall_behind(world: World) -> None:
     world.nyl("hooks", "install")
 
 
+@pytest.mark.long
 def test_a_branch_is_judged_by_its_merge_with_the_base(world: World) -> None:
     _fall_behind(world.pair().unit("spare"))
     world.write("app.txt", "new").commit(push=False)
@@ -259,6 +265,7 @@ def test_a_branch_is_judged_by_its_merge_with_the_base(world: World) -> None:
     assert (went, "nyl: dev/spare would be removed" in message, "database" in message) == (False, True, False), message
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("spec", "base"),
     [
@@ -277,6 +284,7 @@ def test_the_base_is_the_first_branch_of_the_environment_that_exists(
     assert (went, f"after merging {base}: no changes" in message) == (True, True), message
 
 
+@pytest.mark.long
 def test_only_a_push_to_a_ref_that_is_deployed_counts_every_leaving_unit(world: World) -> None:
     _fall_behind(world.pair())
     protected = ["main", "release/*", "refs/tags/v*"]
@@ -290,6 +298,7 @@ def test_only_a_push_to_a_ref_that_is_deployed_counts_every_leaving_unit(world: 
     assert (went, "after merging main: no changes" in message) == (True, True), message
 
 
+@pytest.mark.long
 def test_a_shallow_clone_is_deepened_to_the_merge_base(world: World) -> None:
     _fall_behind(world.pair())
     world.write("app.txt", "new").commit(push=False)
@@ -303,6 +312,7 @@ def test_a_shallow_clone_is_deepened_to_the_merge_base(world: World) -> None:
     assert (went, "after merging main: no changes" in message) == (True, True), message
 
 
+@pytest.mark.long
 def test_without_a_usable_merge_only_the_removals_of_the_branch_count(world: World) -> None:
     _fall_behind(world.pair())
     world.write("notes.txt", "side").commit(push=False)
@@ -332,6 +342,7 @@ def test_a_hook_in_the_working_tree_has_no_local_path_and_finds_nyl(hooked: Worl
     assert (went, "run `nyl hooks install`" in message) == (False, True), message
 
 
+@pytest.mark.long
 def test_an_unknown_environment_keeps_no_other_from_blocking(hooked: World) -> None:
     hooked.initialise().reconcile()
     hooked.write("nyl.toml", "[hooks]\nplan = ['gone', 'dev']\nblock_on_leaving = true\n")
@@ -344,6 +355,7 @@ def test_an_unknown_environment_keeps_no_other_from_blocking(hooked: World) -> N
     )
 
 
+@pytest.mark.long
 def test_a_plan_that_cannot_be_made_blocks_nothing(hooked: World) -> None:
     hooked.write("nyl.toml", "[hooks]\nplan = ['dev', 'prod']\nblock_on_leaving = true\n").commit(push=False)
     went, message = push(hooked, "HEAD:main")

@@ -66,7 +66,7 @@ def save_as_on_windows(world: World, files: Mapping[str, str]) -> World:
     return world
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_units_accept_windows_files_in_an_ascii_locale(world: World) -> None:
     save_as_on_windows(world, UNIT_FILES).commit()
     world.nyl("state", "init", "-e", "dev")

@@ -49,6 +49,7 @@ def test_a_new_project_is_initialised_planned_and_deployed_in_order(world: World
         assert world.git("rev-list", "--count", f"{before[ref]}..{ref}", cwd=world.origin) == "1"
 
 
+@pytest.mark.long
 def test_each_commit_runs_only_the_units_that_it_affects(reconciled: World) -> None:
     refs = reconciled.refs()
     assert reconciled.reconcile().verdicts() == CURRENT
@@ -83,6 +84,7 @@ def _platform(world: World) -> World:
     return world.forget()
 
 
+@pytest.mark.long
 def test_a_removal_is_announced_waits_for_permission_and_can_be_reverted(platform: World) -> None:
     platform.remove("units").commit()
     assert {each["unit"] for each in platform.plan().environment()["leaving"]} == {"cache", "worker"}
@@ -144,6 +146,7 @@ def test_a_lease_stops_other_writers_while_its_run_lives_and_after_it_is_killed(
     assert "NYL-LEASE-BROKEN" in world.nyl("hold", "-e", "dev", "--unit", "migrate", exits=2).stderr
 
 
+@pytest.mark.long
 def test_a_killed_run_is_imported_and_its_uncertain_unit_waits_for_a_retry(world: World) -> None:
     die_at(dying_pair(world), "database", "migrate")
     assert world.reconcile(exits=4).verdicts() == {"database": "imported", "migrate": "uncertain"}

@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.support.manual import Step, follow, steps
 from tests.support.servers.image_registry import buildah_environment, image_registry
 
@@ -21,6 +23,7 @@ def test_secret_is_masked(tmp_path: Path) -> None:
     assert re.findall(r"Deploying dev to eu-west-1 with password (\S+)", output) == ["***"]
 
 
+@pytest.mark.long
 def test_image_is_pushed_and_deployed_by_digest(tmp_path: Path) -> None:
     registry, repository = image_registry(), "manual/web"
     name = f"{registry.address}/{repository}"
@@ -42,6 +45,7 @@ def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
     assert re.findall(r"Deploying <h1>(\w+)</h1> to prod", output) == ["Apples"]
 
 
+@pytest.mark.long
 def test_preview_is_deployed_and_removed(tmp_path: Path) -> None:
     *local, _workflows = steps("docs/guide/previews.md")  # tests/argocd generates and runs the workflows
     follow(tmp_path, *local)

@@ -4,6 +4,7 @@ from base64 import b64encode
 from pathlib import Path
 from textwrap import indent
 
+import pytest
 import yaml
 
 from tests.support.actions.hosting import Hosting
@@ -58,6 +59,7 @@ def test_the_workflow_passes_actionlint(tmp_path: Path) -> None:
     follow(tmp_path, Step(f"{tool('actionlint')} - <<'EOF'\n{workflow}EOF"))
 
 
+@pytest.mark.long
 def test_the_setup_step_gives_a_deployment_its_kubeconfig(tmp_path: Path) -> None:
     world = World(tmp_path).environment().unit("read", script=f"cp ~/.kube/config {tmp_path}/received")
     world.write("nyl.toml", '[github]\nsecrets = ["KUBECONFIG_BASE64"]\n').nyl("init", "--github")

@@ -2,11 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from nyl.engine.model.results import UnitState
 from tests.support.manual import ROOT, Step, follow
 from tests.support.tools import tool
 
 
+@pytest.mark.long
 def test_failed_unit_runs_only_after_it_is_recovered(tmp_path: Path) -> None:
     assert follow(tmp_path, "docs/operations/recovery.md").count("| Migration complete") == 1
 
@@ -15,20 +18,24 @@ def test_rollback_skips_a_forward_only_unit(tmp_path: Path) -> None:
     assert follow(tmp_path, "docs/operations/rollback.md").count("| CREATE TABLE") == 2
 
 
+@pytest.mark.long
 def test_drift_is_repaired_and_the_status_page_is_written(tmp_path: Path) -> None:
     follow(tmp_path, "docs/operations/drift.md")
     assert (tmp_path / "project/cache").is_dir()
     assert "cache" in (tmp_path / "project/shop/status.html").read_text("utf-8")
 
 
+@pytest.mark.long
 def test_removed_unit_is_torn_down_once(tmp_path: Path) -> None:
     assert follow(tmp_path, "docs/operations/teardown.md").count("| Deleting the cache") == 1
 
 
+@pytest.mark.long
 def test_renamed_unit_and_environment_do_not_run_again(tmp_path: Path) -> None:
     assert follow(tmp_path, "docs/operations/renaming.md").count("Hello, world!") == 1
 
 
+@pytest.mark.long
 def test_offline_results_survive_a_move_a_purge_and_a_squash(tmp_path: Path) -> None:
     tool("git-filter-repo", "run `scripts/tools --system`")
     plan = Step("nyl plan -e dev", "...\nNo changes. 2 units are up to date.\n")

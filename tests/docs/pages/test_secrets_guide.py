@@ -1,5 +1,7 @@
 """Follow the guide to secrets with the real sops and age."""
 
+import pytest
+
 from tests.support.manual import Step, follow, steps
 from tests.support.tools import tool
 
@@ -7,6 +9,7 @@ REPORTS = Step("git switch -q main && nyl plan -e prod --unit web --reapply -o j
 ALL_GIT_OBJECTS = Step("git cat-file --batch-all-objects --batch | tr -cd '[:print:]'")
 
 
+@pytest.mark.long
 def test_password_is_rotated_and_survives_a_rollback_without_being_shown_or_stored(tmp_path):
     tool("sops")
     tool("age-keygen")

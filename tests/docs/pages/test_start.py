@@ -4,6 +4,8 @@ import re
 import shlex
 from pathlib import Path
 
+import pytest
+
 from nyl.project.resources import UNITS
 from nyl.units.registry import DriverRegistry
 from tests.support.manual import ROOT, Step, code_block, follow, steps
@@ -46,12 +48,14 @@ def test_readme_quotes_the_tested_example_of_the_hook() -> None:
     assert {install, push} <= set(steps("docs/integrations/git-hooks.md"))
 
 
+@pytest.mark.long
 def test_quick_start_follows_the_installation(tmp_path: Path) -> None:
     pages = "docs/getting-started/installation.md", Step("cd .. && rm -rf shop"), "docs/getting-started/quick-start.md"
     output = follow(tmp_path, *pages, Step("git ls-remote --exit-code origin nyl/dev/observed"))
     assert re.findall(r'\| {"text": "Hello, (\w+)!"}', output) == ["world", "moon", "moon"]
 
 
+@pytest.mark.long
 def test_service_is_built_once_tested_and_rolled_back(tmp_path: Path) -> None:
     output = follow(tmp_path, "docs/guide/ship-a-service.md")
     assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 3
@@ -62,6 +66,7 @@ def test_service_is_built_once_tested_and_rolled_back(tmp_path: Path) -> None:
     assert "fix: run `nyl reconcile -e prod --no-destroy` to roll back" in output
 
 
+@pytest.mark.long
 def test_concepts_example_runs_its_unit_again_and_needs_approval_only_in_prod(tmp_path: Path) -> None:
     condition = code_block(_CONCEPTS, "spec:\n  # {% if").removeprefix("spec:\n")
     edit = Step(

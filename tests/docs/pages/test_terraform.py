@@ -3,10 +3,13 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.support.manual import Step, follow, steps
 from tests.support.tools import terraform, tool
 
 
+@pytest.mark.long
 def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
     terraform()
     sample, *adoption = steps("docs/getting-started/adopting.md")
@@ -15,12 +18,14 @@ def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
     assert re.search(r"app +Terraform +executed", output)
 
 
+@pytest.mark.long
 def test_module_is_deployed_and_its_state_is_claimed(tmp_path: Path) -> None:
     terraform()
     output = follow(tmp_path, "docs/guide/terraform.md", "docs/guide/terraform-problems.md")
     assert re.search(r"network +Terraform +executed", output)
 
 
+@pytest.mark.long
 def test_terragrunt_repository_is_adopted(tmp_path: Path) -> None:
     terraform()
     tool("terragrunt")
@@ -28,6 +33,7 @@ def test_terragrunt_repository_is_adopted(tmp_path: Path) -> None:
     assert re.search(r"app +Terraform +executed", output)
 
 
+@pytest.mark.long
 def test_policies_deny_a_public_bucket_and_a_database_teardown(tmp_path: Path) -> None:
     terraform()
     tool("conftest")

@@ -67,6 +67,7 @@ def propose(world):
     return pending, sum(isinstance(event, Step) and event.text.startswith("planning ") for event in events)
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_the_base_is_planned_only_for_a_destruction_in_a_unit_that_has_work_there(world):
     tools.tofu()

@@ -121,7 +121,7 @@ def test_a_hotfix_does_not_make_a_one_off_script_run_twice(world: World) -> None
     assert "sparedSince" not in world.stored("desired/units/db.yaml", "desired")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_spared_unit_leaves_when_a_later_commit_removes_it(world: World) -> None:
     base = spare(world, teardown=["true"])
     assert hotfix(world, base).verdicts()["db"] == "retained"

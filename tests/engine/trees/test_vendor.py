@@ -272,6 +272,7 @@ def test_nothing_is_written_when_a_target_does_not_render(project: Vendored) -> 
     assert not (project.root / "deploy" / "vendor").exists()
 
 
+@pytest.mark.long
 @pytest.mark.slow  # waits for the retries of an unreachable remote
 def test_publication_state_is_read_and_never_captured(project: Vendored, tmp_path: Path) -> None:
     deploy = new_repository(tmp_path / "branch")

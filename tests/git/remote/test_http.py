@@ -84,7 +84,7 @@ def test_a_connection_that_drops_after_accepting_leaves_the_outcome_unknown(scen
     assert remote.fetch(LEASE) == {LEASE: lease}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_slow_server_is_waited_for_aloud(scene: Scene, server: HttpGit) -> None:
     server.delay = 2.2
     Remote(scene.open(), "origin").list("HEAD")

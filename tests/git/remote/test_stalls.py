@@ -62,7 +62,7 @@ def test_a_fetch_over_http_may_take_longer_than_the_timeout_for_one_packet(scene
     assert server.round_trips() == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_push_and_a_mirrors_fetch_may_take_longer_than_the_timeout(scene):
     throttle = scene.folder / "throttle.py"
     throttle.write_text(THROTTLE)
@@ -76,7 +76,7 @@ def test_a_push_and_a_mirrors_fetch_may_take_longer_than_the_timeout(scene):
     assert not scene.clock.slept
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_server_that_hangs_in_a_response_times_out(scene, shallow, server, monkeypatch):
     monkeypatch.setattr(network, "_ATTEMPTS", 1)
     commit = large_commit(scene, 50_000)

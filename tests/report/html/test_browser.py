@@ -70,6 +70,7 @@ def visible(page: "Page", selector: str) -> list[str]:
     )
 
 
+@pytest.mark.long
 def test_html_in_names_and_reasons_stays_text_and_fits_a_phone(visit: Visit) -> None:
     record = PromotionSummary(1, MARKUP, MARKUP, False, True, MARKUP, (MARKUP,), NOW.iso(), MARKUP)
     section = replace(
@@ -149,6 +150,7 @@ def test_project_without_environments_has_a_page(visit: Visit) -> None:
     assert "No environments." in visit(status()).inner_text("main")
 
 
+@pytest.mark.long
 def test_twenty_environments_with_a_thousand_units_stay_usable(visit: Visit) -> None:
     page = visit(large())
     assert page.evaluate("document.querySelectorAll('*').length") < 35_000

@@ -57,6 +57,7 @@ def attributes(file):
     return {each["name"]: [one["attributes"] | {"id": ""} for one in each["instances"]] for each in resources}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("program", "kind"), [("terraform", "Terraform"), ("tofu", "OpenTofu")])
 def test_each_commit_ends_in_the_same_state_as_an_apply_in_a_clone(world, program, kind):
     tool, tags = tools.tool(program), world.tmp / "tags"
@@ -86,6 +87,7 @@ def test_each_commit_ends_in_the_same_state_as_an_apply_in_a_clone(world, progra
     assert tags.read_text().split() == [world.git("describe", "--always")] * 2
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("source", "checkout"), [("stacks/a", "full"), ("vendor/modules/shared", "files")])
 def test_a_submodules_commit_is_an_input_and_an_unavailable_one_stops_the_unit(world, source, checkout):
     tools.tofu()
@@ -129,6 +131,7 @@ def test_checkout_files_keeps_the_key_and_line_endings_and_warns_about_a_program
     assert "more.tf:1: This may read `.git`" in str(world.report("validate").diagnostics)
 
 
+@pytest.mark.long
 def test_a_file_whose_content_changes_with_the_upgrade_is_a_warning_and_no_drift(world):
     tools.tofu()
     stack(environments(world), "app").write("stacks/a/setup.ps1", "a\n").write("stacks/a/main.tf", LINE_ENDINGS)

@@ -61,6 +61,7 @@ def image(engine: DockerEngine, tmp_path: Path) -> ImageBench:
     return ImageBench(tmp_path, image_registry().address, variables=engine.environ)
 
 
+@pytest.mark.long
 def test_derived_nyl_image_reconciles_as_a_user_without_an_account(
     engine: DockerEngine, base: str, tmp_path: Path
 ) -> None:
@@ -127,6 +128,7 @@ def test_image_is_rebuilt_only_when_a_file_changes(engine: DockerEngine, base: s
         assert build() == files | {"main": b"two"}
 
 
+@pytest.mark.long
 def test_reapplying_pulls_the_base_image(engine: DockerEngine, image: ImageBench) -> None:
     registry = image_registry()
     image.write("version", "old").executed(tags=["base"], **BUILDX)

@@ -92,6 +92,7 @@ def test_an_image_is_built_when_its_files_changed_or_it_is_deleted_and_only_then
     assert registry.digest(repository(built), second) == second
 
 
+@pytest.mark.long
 def test_a_preview_sets_only_its_own_tags(built: World, registry: ImageRegistry) -> None:
     image(template(built, unitSelector={}), registry, tags=["latest", NAME], moveTags=True).initialise().reconcile()
     deployed = artifact(built)

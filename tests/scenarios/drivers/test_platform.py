@@ -147,6 +147,7 @@ def prod_goes(running: PlatformWorld) -> None:
     assert running.deployed_files("dev") == dev
 
 
+@pytest.mark.long
 def test_lost_resources_are_detected_and_recreated(running: PlatformWorld) -> None:
     image = running.image()
     assert image
@@ -170,6 +171,7 @@ def test_lost_resources_are_detected_and_recreated(running: PlatformWorld) -> No
     running.report("verify", "-e", "dev")
 
 
+@pytest.mark.long
 def test_a_held_database_is_repaired_while_its_consumers_continue_and_then_reviewed(running: PlatformWorld) -> None:
     running.nyl("hold", "-e", "dev", "--unit", "database", "--reason", "looking")
     running.change("environments/dev.yaml", "small", "medium")
@@ -223,6 +225,7 @@ def test_a_run_that_dies_behind_an_effect_is_made_good(
     assert executed(running.reconcile()) == set()
 
 
+@pytest.mark.long
 def test_everything_waits_for_the_pods_and_for_a_hold_and_then_is_deleted(running: PlatformWorld) -> None:
     waiting = running.report("teardown", "-e", "dev", "--all", "--reason", "moving", exits=2)
     found = verdicts(waiting)

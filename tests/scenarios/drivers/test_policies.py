@@ -43,6 +43,7 @@ def pull_request(world):
     return lambda **options: world.plan("--base", "main", **options)
 
 
+@pytest.mark.long
 def test_a_violation_is_not_applied_and_its_fix_needs_no_recovery(dev, kind):
     bucket(conftest_policy(dev), "private", kind).unit("site", dependsOn=["bucket"]).initialise().reconcile()
     commit = bucket(dev, "public", kind).unit("site", dependsOn=["bucket"], script="true").unit("other").commit()
@@ -63,6 +64,7 @@ def test_a_violation_is_not_applied_and_its_fix_needs_no_recovery(dev, kind):
     assert (results(dev.reconcile()), deployed_acl(dev)) == ([("security", "pass")], "internal")
 
 
+@pytest.mark.long
 def test_only_the_plans_digest_waives_an_approval_policy(dev, kind):
     bucket(conftest_policy(dev, enforcement="approval"), "public", kind).initialise()
     planned = dev.plan(exits=2)
@@ -81,6 +83,7 @@ def test_only_the_plans_digest_waives_an_approval_policy(dev, kind):
     assert '"result":"waived"' in dev.message()
 
 
+@pytest.mark.long
 def test_a_syntax_error_a_missing_program_and_a_timeout_each_stop_the_apply(dev):
     tools.tool("conftest")
     conftest_policy(dev, "package broken\ndeny contains if {\n")
@@ -115,6 +118,7 @@ def test_a_pull_request_cannot_relax_the_rule_that_it_violates(dev):
     assert deleted.json["policyChanges"]["removed"] == ["security"]
 
 
+@pytest.mark.long
 def test_a_rollback_and_a_teardown_are_checked_with_the_current_rules(dev, kind):
     old = bucket(dev, "public", kind).initialise().git("rev-parse", "HEAD")
     bucket(dev, "private", kind).commit()
@@ -158,6 +162,7 @@ def test_a_policy_fails_if_a_submodule_that_may_contain_its_rules_is_unavailable
     assert results(dev.plan("--base", "main", exits=3))[-1] == ("security", "fail")
 
 
+@pytest.mark.long
 def test_a_rule_that_prints_the_plan_reveals_no_sensitive_value(dev, kind):
     secrets = ('variable-"<s3cret>', "unused-default-s3cret", "child-default-s3cret")
     variable = 'variable "{}" {{\n  sensitive = true\n  default = "{}"\n}}\n'.format
@@ -244,6 +249,7 @@ def test_a_pull_request_can_repair_its_base_unless_a_policy_is_unreadable(dev):
     assert unreadable.diagnostics[0]["message"].startswith("The policies of commit")
 
 
+@pytest.mark.long
 def test_a_teardown_that_was_killed_during_its_check_is_checked_again(dev):
     bucket(dev, "private", env={"optional": ["TF_CLI_ARGS_plan"]}).initialise().reconcile()
     pid = dev.tmp / "pid"

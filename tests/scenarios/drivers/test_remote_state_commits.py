@@ -69,6 +69,7 @@ def executed(world, *arguments):
     return {f"{name}/{unit}" for name in names for unit, each in report.verdicts(name).items() if each == "executed"}
 
 
+@pytest.mark.long
 def test_every_plan_is_empty_after_each_of_twenty_commits(world):
     for root in ROOTS:
         tofu(declare_root(world, root), root, "init")
@@ -88,6 +89,7 @@ def test_every_plan_is_empty_after_each_of_twenty_commits(world):
             tofu(world, root, "plan", "-detailed-exitcode")
 
 
+@pytest.mark.long
 def test_a_unit_waits_only_for_the_producers_that_the_command_deploys(world):
     for root in (DNS, DB):
         tofu(declare_root(world, root), root, "init")
@@ -114,6 +116,7 @@ def test_a_held_or_removed_producer_neither_blocks_nor_runs_its_reader(world):
     assert executed(world, "-e", "dev") == set()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("producer", [DB, DNS])
 def test_a_removed_producer_stays_until_its_state_is_no_longer_read(world, producer):
     declare_root(declare_root(world, producer), APP, producer).initialise("dev", "shared").reconcile(*BOTH)
@@ -128,6 +131,7 @@ def test_a_removed_producer_stays_until_its_state_is_no_longer_read(world, produ
     assert not json.loads(state_path(world, producer).read_text())["resources"]
 
 
+@pytest.mark.long
 def test_a_new_link_runs_the_reader_only_if_it_missed_an_execution(world):
     unlinked = {"dependsOn": [{"unit": "db", "rerun": False}]}
     declare_root(declare_root(world, DB), APP, DB, **unlinked).initialise("dev").reconcile()
@@ -140,6 +144,7 @@ def test_a_new_link_runs_the_reader_only_if_it_missed_an_execution(world):
     assert executed(world, "-e", "dev") == {APP}
 
 
+@pytest.mark.long
 def test_a_reviewed_plan_covers_the_readers_of_a_changed_root(world):
     declare_root(declare_root(declare_root(world, DNS), DB, DNS), APP, DB).initialise("dev", "shared").reconcile(*BOTH)
     plan = world.tmp / "plan.json"
@@ -162,6 +167,7 @@ def server(generation):
     return f'resource "terraform_data" "server" {{ triggers_replace = {generation} }}\n'
 
 
+@pytest.mark.long
 def test_a_replacement_reaches_indirect_readers_through_a_root_without_changes(world):
     declare_root(declare_root(declare_root(world, DNS, extra=server(1)), DB, DNS), APP, DB)
     world.initialise("dev", "shared").reconcile(*BOTH)
@@ -171,6 +177,7 @@ def test_a_replacement_reaches_indirect_readers_through_a_root_without_changes(w
     assert executed(world, "-e", "dev") == {DB, APP}
 
 
+@pytest.mark.long
 def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_output(world):
     rule = 'resource "terraform_data" "rule" { input = try(data.terraform_remote_state.r0.outputs.cidr, "any") }'
     declare_root(declare_root(world, DNS, extra='output "cidr" { value = "a" }'), APP, DNS, extra=rule)
@@ -212,6 +219,7 @@ def write_chained(world, address, producer, tag, public, secret, generation, fai
     write_root(world, address, *filter(None, [producer]), value=public, extra=extra)
 
 
+@pytest.mark.long
 def test_readers_run_only_for_new_outputs_and_replacements_in_twenty_random_commits(world):
     chain = {"dev/net": None, DB: "dev/net", APP: DB}
     reach = {"tag": 1, "secret": 2, "public": 3, "generation": 3}
@@ -260,6 +268,7 @@ def test_the_printed_command_deploys_a_reader_whose_producer_waits(world):
     assert executed(world, "-e", "dev", "--unit", "app") == {APP}
 
 
+@pytest.mark.long
 def test_a_preview_reads_another_environment_and_removes_readers_first(world):
     tofu(declare_root(world, DNS), DNS, "init")
     tofu(world, DNS, "apply", "-auto-approve")

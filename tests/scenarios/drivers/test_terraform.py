@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.support import tools
 from tests.support.worlds import stacks
 from tests.support.worlds.declarations import from_unit, resource
@@ -132,6 +134,7 @@ def test_two_modules_from_nothing_to_nothing(world: World) -> None:
     assert [json.loads(each.read_text())["resources"] for each in sorted(states.glob("*.tfstate"))] == [[], []]
 
 
+@pytest.mark.long
 def test_a_state_is_repaired_with_the_tool_and_the_change_that_results_is_reviewed(world: World) -> None:
     tools.terraform()
     world.environment(values={"states": str(world.tmp / "states")})
@@ -238,6 +241,7 @@ def test_an_exec_that_leaves_the_state_unchanged_is_not_a_repair(world: World) -
     assert world.reconcile().verdicts() == {"db": "current"}
 
 
+@pytest.mark.long
 def test_consumers_follow_the_outputs_of_a_manual_apply(world: World) -> None:
     program, states = tools.terraform(), world.tmp / "states"
     world.environment(values={"states": str(states)})
@@ -261,6 +265,7 @@ def test_consumers_follow_the_outputs_of_a_manual_apply(world: World) -> None:
     world.nyl("verify", "-e", "dev")
 
 
+@pytest.mark.long
 def test_a_withheld_target_stops_the_unit_until_it_lists_the_variable(world: World) -> None:
     tools.terraform()
     state = world.tmp / "states" / "app.tfstate"
@@ -321,6 +326,7 @@ esac
     assert attributes(Path(backup))["box"]["input"]["value"] == "10.0.0.0/8"
 
 
+@pytest.mark.long
 def test_a_withheld_tf_var_destroys_nothing_until_the_unit_decides(world: World) -> None:
     tools.terraform()
     state = world.tmp / "states" / "app.tfstate"

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support import tools
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
@@ -20,6 +22,7 @@ output "names" { value = keys(terraform_data.team) }
 """
 
 
+@pytest.mark.long
 def test_files_outside_the_module_reach_the_key_and_the_checkout(tmp_path: Path) -> None:
     tools.tofu()
     world = World(tmp_path, folder="deploy").environment(allowUnprotectedSource=True)

@@ -11,6 +11,8 @@ import subprocess
 from pathlib import Path
 from zipfile import ZipFile, ZipInfo
 
+import pytest
+
 from tests.support import tools
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
@@ -61,6 +63,7 @@ def lock_file(world: World) -> bytes:
     return (directory / ".terraform.lock.hcl").read_bytes()
 
 
+@pytest.mark.long
 def test_twenty_concurrent_units_share_one_installed_plugin(world: World) -> None:
     world.environ |= {**tools.TERRAFORM_ENVIRONMENT, "TF_CLI_CONFIG_FILE": str(mirror(world.tmp))}
     locked = lock_file(world)

@@ -48,6 +48,7 @@ def saved_plan(world):
     return file
 
 
+@pytest.mark.long
 def test_downloaded_modules_and_built_files_reach_every_operation(world):
     log = world.tmp / "builds"
     script = f"#!/bin/sh\necho >> {log}\ncp -R src dist\nmkdir -p vendor/pages\necho '{PAGES}' > vendor/pages/main.tf\n"
@@ -66,6 +67,7 @@ def test_downloaded_modules_and_built_files_reach_every_operation(world):
     assert log.read_text() == "\n" * 4
 
 
+@pytest.mark.long
 def test_an_unrepeatable_build_matches_its_review(world):
     function(world, outputs={"hash": {"type": "string"}})
     world.write("alias/main.tf", BACKEND + 'variable "hash" {}\nresource "terraform_data" "a" { input = var.hash }\n')
@@ -109,6 +111,7 @@ def test_a_failed_build_reports_its_masked_output_and_is_retried(world):
     assert world.reconcile().verdicts() == {"app": "executed"}
 
 
+@pytest.mark.long
 def test_a_teardown_whose_build_fails_succeeds_once_the_correction_is_deployed(world):
     download = world.tmp / "old-url"
     download.touch()
@@ -137,6 +140,7 @@ def test_a_module_from_another_repository_is_built_there(world):
     assert world.reconcile().verdicts() == {"app": "executed"}
 
 
+@pytest.mark.long
 def test_terragrunt_builds_once_for_a_plan_with_mocks(world):
     tools.tool("terragrunt")
     terragrunt.environments(world, "dev").write("root.hcl", terragrunt.local_root(world.tmp / "states"))

@@ -101,6 +101,7 @@ def test_each_commit_returns_the_same_state_as_a_manual_apply(world, s3, program
     assert states[-1][0] == (["key_provider.pbkdf2.new"] if program == "tofu" else [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["Terraform", "OpenTofu"])
 def test_the_command_in_the_error_removes_a_stale_lock(world, s3, kind):
     tools.tool("terraform" if kind == "Terraform" else "tofu")
@@ -141,6 +142,7 @@ def test_the_lock_of_a_live_run_is_kept_until_its_lease_is_broken(world, s3):
         run.communicate()
 
 
+@pytest.mark.long
 def test_two_manually_applied_environments_are_adopted_without_changes(world, s3):
     tool, names = tools.tofu(), ("dev", "prod")
     world.environ |= s3.credentials

@@ -3,6 +3,8 @@
 import json
 import subprocess
 
+import pytest
+
 from tests.support import tools
 from tests.support.servers.s3 import serve_s3
 from tests.support.worlds import previews, terragrunt
@@ -104,6 +106,7 @@ terraform { source = "${get_repo_root()}/modules//service" }
 FREEZE = 'exclude {\n if = true\n actions = ["all"]\n exclude_dependencies = %s\n}\n'
 
 
+@pytest.mark.long
 def test_an_excluded_unit_is_held_and_its_consumers_still_run(world):
     tools.tool("terragrunt"), tools.tool("tofu")
     network, database = "live/dev/network/terragrunt.hcl", "live/dev/db/terragrunt.hcl"
@@ -151,6 +154,7 @@ def values(world, name):
     return [each["instances"][0]["attributes"]["input"]["value"] for each in resources]
 
 
+@pytest.mark.long
 def test_a_freeze_after_the_deployment_stops_a_teardown(world):
     deployed(world, db=stack("a"))
 
@@ -170,6 +174,7 @@ def test_a_freeze_after_the_deployment_stops_a_teardown(world):
     assert values(world, "db") == [":a"]
 
 
+@pytest.mark.long
 def test_a_freeze_in_the_checkout_stops_the_teardown_of_a_rollback(world):
     deployed(world, net=stack("a"))
     world.git("tag", "before")
@@ -186,6 +191,7 @@ def test_a_freeze_in_the_checkout_stops_the_teardown_of_a_rollback(world):
     assert values(world, "db") == []
 
 
+@pytest.mark.long
 def test_a_rollback_applies_its_files_to_a_frozen_unit_and_a_deleted_directory_is_not_frozen(world):
     deployed(world, db=stack("a"))
     world.git("tag", "before")
@@ -201,6 +207,7 @@ def test_a_rollback_applies_its_files_to_a_frozen_unit_and_a_deleted_directory_i
     assert values(world, "db") == []
 
 
+@pytest.mark.long
 def test_a_teardown_that_a_freeze_refuses_never_says_that_it_destroys_the_unit(world):
     deployed(world, db=stack("a"), app=stack("b", "../db"))
     world.write("dev/db/terragrunt.hcl", stack("a", blocks=exclude("true"))).commit()
@@ -218,6 +225,7 @@ def test_discovery_holds_the_dependencies_of_an_excluded_directory(world):
     assert world.initialise("dev").reconcile(exits=2).verdicts("dev") == {"network": "held", "db": "held"}
 
 
+@pytest.mark.long
 def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(world):
     deployed(world, db=stack("a", blocks=exclude("true", "destroy")))
 
@@ -229,6 +237,7 @@ def test_a_deployed_exclusion_stops_a_teardown_until_the_directory_lacks_it(worl
     assert values(world, "db") == []
 
 
+@pytest.mark.long
 def test_a_freeze_in_a_submodule_stops_a_teardown(world, tmp_path):
     tools.tool("terragrunt"), tools.tool("tofu")
     other = World(tmp_path / "other")
@@ -246,6 +255,7 @@ def test_a_freeze_in_a_submodule_stops_a_teardown(world, tmp_path):
     assert "NYL-UNIT-HELD" in world.report("teardown", "-e", "dev", "--all", exits=2).codes
 
 
+@pytest.mark.long
 def test_an_exclusion_does_not_keep_a_preview(world):
     tools.tool("terragrunt"), tools.tool("tofu")
     state = f'path = "{world.tmp}/dev/${{get_env("STATE")}}.tfstate"'
@@ -257,6 +267,7 @@ def test_an_exclusion_does_not_keep_a_preview(world):
     assert values(world, "pr-7") == []
 
 
+@pytest.mark.long
 def test_terragrunt_is_asked_whether_a_consumer_excludes_its_dependencies(world):
     freeze = exclude('get_env("FROZEN", "no") == "yes"', setting="exclude_dependencies = true")
     deployed(world, net=stack("a"), app=stack("b", "../net", blocks=freeze))

@@ -74,6 +74,7 @@ class Comparison:
         return contents
 
 
+@pytest.mark.long
 def test_ordinary_commits_leave_the_same_states(world):
     tools.tool("terragrunt"), tools.tool("tofu")
     root = local_root(world.tmp / "states")
@@ -123,6 +124,7 @@ def test_ordinary_commits_leave_the_same_states(world):
     assert both.commits > 20
 
 
+@pytest.mark.long
 def test_a_reviewed_plan_deploys_a_new_output_to_a_dependent(world):
     tools.tool("terragrunt"), tools.tool("tofu")
     world.write("root.hcl", local_root(world.tmp)).write("module/main.tf", MODULE)
@@ -137,6 +139,7 @@ def test_a_reviewed_plan_deploys_a_new_output_to_a_dependent(world):
     assert json.loads((world.tmp / "dev/app.tfstate").read_text())["outputs"]["value"]["value"] == ":app+:new"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("consumer", ["dev", "prod"])
 def test_a_producer_is_torn_down_only_after_its_consumer_has_stopped_reading_it(world, consumer):
     tools.tool("terragrunt"), tools.tool("tofu")

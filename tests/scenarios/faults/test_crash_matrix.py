@@ -63,6 +63,7 @@ def test_an_operation_that_dies_is_taken_over(name: str, tmp_path: Path, forks: 
     assert not {str(kill): wrong for kill, wrong in reported.items() if wrong}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["create", "leave"])
 def test_the_operation_that_takes_over_may_die_too(name: str, tmp_path: Path, forks: Forks) -> None:
     matrix = Matrix.of(STORIES[name], tmp_path / "matrix", forks)

@@ -77,6 +77,7 @@ def save(local: Local) -> Path:
     return saved
 
 
+@pytest.mark.long
 def test_publishing_that_dies_anywhere_is_done_again(local: Local) -> None:
     saved, wanted = save(local), local.world.git("rev-parse", "refs/heads/nyl/dev/observed")
     points = 0
@@ -107,6 +108,7 @@ def test_a_reset_that_dies_anywhere_is_done_again(local: Local) -> None:
     assert points == 2
 
 
+@pytest.mark.long
 def test_a_local_run_that_dies_anywhere_is_taken_over_locally(local: Local) -> None:
     local.world.unit("fourth", idempotent=True).commit()
     saved = save(local)

@@ -25,6 +25,7 @@ SLICE = settings(
 )
 
 
+@pytest.mark.long
 def test_an_environment_matches_the_model(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     forks = Forks(tmp_path_factory.mktemp("calls"))
     template = Template.of(EffectsWorld.build(tmp_path / "case", forks), tmp_path / "kept")

@@ -140,6 +140,7 @@ def _kills(points: Sequence[str]) -> Iterator[Kill]:
     return (Kill(point) for point in points if point.startswith(("after push", "after work")))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 1))
 def test_a_random_history_of_two_previews_is_cleaned_up(seed: int, deployed: Template) -> None:
     choice, simulation = random.Random(seed), Simulation(deployed.copy())
@@ -164,6 +165,7 @@ def _random_kill(choice: random.Random) -> Kill | None:
     return choice.choice((None, Kill(index=index), Kill(index=index, cancels=True), outage, choice.choice(EFFECTS)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(20 if IS_EXHAUSTIVE else 1))
 def test_commands_that_rename_swap_and_misdirect_their_claims_are_cleaned_up(seed: int, tmp_path: Path) -> None:
     choice, world = random.Random(seed), EffectsWorld.build(tmp_path, warm_forks(), ())
@@ -181,6 +183,7 @@ def test_commands_that_rename_swap_and_misdirect_their_claims_are_cleaned_up(see
     simulation.finish()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5 if IS_EXHAUSTIVE else 1))
 def test_an_import_block_and_a_fixed_image_tag_change_no_declared_resource(seed: int, tmp_path: Path) -> None:
     tofu()

@@ -8,6 +8,7 @@ from tests.scenarios.faults.races import Race, Track
 from tests.support.process.forks import Forks
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("deadly", [False, True])
 def test_racing_processes_leave_a_complete_state(
     deadly: bool, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory

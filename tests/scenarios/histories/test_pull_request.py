@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.scenarios.histories.changes import BASE, CHANGES, STYLES
 from tests.scenarios.histories.system import Outcome, System
 from tests.support import tools
@@ -26,6 +28,7 @@ def deploy(system: System, **fault: str) -> Outcome:
     return system.nyl("reconcile", "-e", "dev", "--allow-teardown", "--plan", plan, **fault)
 
 
+@pytest.mark.long
 def test_the_old_database_outlasts_a_failed_switch_and_the_revert_removes_the_new_one(tmp_path: Path) -> None:
     tools.tofu()
     system = System.empty(tmp_path, STYLES["tofu"])

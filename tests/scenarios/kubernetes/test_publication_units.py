@@ -153,6 +153,7 @@ def test_status_compares_the_source_files_instead_of_rendering(world: Publicatio
     assert "rendering" not in status.stderr
 
 
+@pytest.mark.long
 def test_two_projects_cannot_have_one_target_before_it_is_handed_over(world: PublicationWorld, tmp_path: Path) -> None:
     shared, two = tmp_path / "deploy.git", PublicationWorld(tmp_path / "two")
     world.git("init", "-q", "--bare", shared, cwd=tmp_path)
@@ -194,6 +195,7 @@ def hand_over(world: PublicationWorld, repository: Path, clone: Path) -> None:
     world.git("push", "-q", "origin", "deploy", cwd=clone)
 
 
+@pytest.mark.long
 def test_two_environments_cannot_share_a_target_before_the_first_releases_it(world: PublicationWorld) -> None:
     world.environment("live").reads({"environment": "dev", "unit": "image", "output": "reference"}).commit()
     world.nyl("state", "init", "-e", "live")

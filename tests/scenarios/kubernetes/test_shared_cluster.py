@@ -66,6 +66,7 @@ def test_the_fix_for_a_new_object_leaves_deployed_volumes_in_their_namespace(sha
     assert "destinationNamespace" not in fixes(rejected)[TAKEN]
 
 
+@pytest.mark.long
 def test_renaming_a_context_permits_the_teardown_of_a_separate_cluster(shared, world):
     shared.group("shop").target("prod", "other")
     world.initialise("prod", "staging").reconcile("-e", "prod", "-e", "staging")
@@ -102,6 +103,7 @@ def test_a_release_that_needs_a_units_output_is_compared_by_its_name(shared):
     assert MOVED in shared.publish("staging").codes
 
 
+@pytest.mark.long
 def test_a_broken_or_unreachable_target_blocks_only_its_own_objects(shared, world):
     shared.group("shop", "prod").group("tools", "staging").release("tools", "web", deployment()).publish("prod")
     shared.group("shop", "prod", outputPath="{{ values.missing }}")
@@ -132,6 +134,7 @@ def test_a_removal_keeps_a_namespace_that_another_target_uses(shared, policy, ex
     assert "deletion-approved" not in str(found)
 
 
+@pytest.mark.long
 def test_a_teardown_keeps_the_namespace_of_a_target_that_was_declared_later(shared, world):
     world.remove("targets/prod.yaml")
     shared.group("tools", "staging").release("tools", "web", deployment())
@@ -148,6 +151,7 @@ def test_a_teardown_keeps_the_namespace_of_a_target_that_was_declared_later(shar
     world.report("teardown", "-e", "staging", "--unit", "kubernetes", exits=2)
 
 
+@pytest.mark.long
 def test_targets_that_already_share_objects_can_be_separated(shared, world):
     shared.group("shop", applicationNameTemplate=PER_TARGET, namespace={"policy": "Retain"}).target("staging", "other")
     world.initialise("prod", "staging").reconcile("-e", "prod", "-e", "staging")
@@ -168,6 +172,7 @@ def test_targets_that_already_share_objects_can_be_separated(shared, world):
     assert not world.reconcile("-e", "staging").codes
 
 
+@pytest.mark.long
 def test_a_rollback_in_a_shallow_clone_does_not_take_what_a_later_commit_published(shared, world):
     shared.group("shop", "prod")
     older = world.initialise("prod").git("rev-parse", "HEAD")

@@ -37,6 +37,7 @@ def _shop(world):
     return world.forget()
 
 
+@pytest.mark.long
 def test_claims_are_removed_and_added_without_an_execution(shop):
     deploy(declare(shop, "db", "blue"))
     assert "claims" not in shop.stored("desired/units/db.yaml", "desired")["spec"]
@@ -119,6 +120,7 @@ def test_a_takeover_stops_both_units_until_the_leaving_one_is_forgotten(shop):
     assert cloud(shop) == {"blue": 1, "green": 2}
 
 
+@pytest.mark.long
 def test_a_move_stops_both_units_until_the_state_is_moved(shop):
     move = "nyl state move -e prod --from-environment dev --unit db"
     assert move in advice(deploy(claiming(shop, "db", "blue", environment="prod"), exits=2))
@@ -128,6 +130,7 @@ def test_a_move_stops_both_units_until_the_state_is_moved(shop):
     assert (shop.ran(), len(cloud(shop))) == ([], 2)
 
 
+@pytest.mark.long
 def test_a_teardown_during_a_move_names_the_next_step_of_the_move(shop):
     move = "nyl state move -e prod --from-environment dev --unit db"
     deploy(claiming(shop, "web", "red", environment="prod"), "-e", "prod")
@@ -150,6 +153,7 @@ def test_a_run_sees_a_claim_that_another_environment_took_after_it_started(shop)
     assert shop.ran() == ["gate", "second"]
 
 
+@pytest.mark.long
 def test_a_rollback_stops_before_it_takes_a_resource_from_a_leaving_unit(shop):
     older = shop.git("rev-parse", "HEAD")
     deploy(claiming(remove(shop, "db"), "old", "blue", movedFrom="db"))

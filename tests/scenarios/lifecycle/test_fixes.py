@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.support import tools
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.policies import NO_DELETIONS, bucket, conftest_policy, deployed_acl
@@ -49,6 +51,7 @@ def test_the_fix_of_a_teardown_preview_tears_the_unit_down(world: World) -> None
     assert dropped.exists()
 
 
+@pytest.mark.long
 def test_the_fix_of_a_teardown_that_a_policy_stopped_finishes_it(world: World) -> None:
     tools.tofu(), tools.tool("conftest")
     conftest_policy(bucket(world.environment(), "private"), NO_DELETIONS, enforcement="approval")

@@ -168,6 +168,7 @@ def test_a_condition_outlives_hold_and_resume(pair: World) -> None:
     assert pair.stored("observed/units/database.yaml")["condition"] == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [("hold", "--reason", "x"), ("resume",)])
 def test_they_take_three_round_trips_and_processes_that_do_not_grow(tmp_path: Any, command: tuple[str, ...]) -> None:
     counts = []

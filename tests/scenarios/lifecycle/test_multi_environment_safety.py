@@ -48,6 +48,7 @@ def test_an_invalid_name_in_the_last_environment_stops_all_of_them(world: World)
     assert (world.ran(), world.refs()) == ([], refs)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", [["--approve=a/net", "--approve=b/web"], ["--allow-dependents"]])
 def test_consumers_are_torn_down_first_across_environments(world: World, options: list[str]) -> None:
     declare(world, "b/stays", "c/kept")  # makes c run before b
@@ -62,6 +63,7 @@ def test_consumers_are_torn_down_first_across_environments(world: World, options
     assert {name: each["result"] for name, each in units.items()} == {"kept": "current", "api": "removed"}
 
 
+@pytest.mark.long
 def test_a_producer_waits_for_a_consumer_that_may_not_be_torn_down(world: World) -> None:
     world.reconcile(*ALL)
     remove(world, "net", "api", "web")
@@ -71,6 +73,7 @@ def test_a_producer_waits_for_a_consumer_that_may_not_be_torn_down(world: World)
     assert "--allow-dependents" not in report.stdout + world.plan(*ALL).stdout
 
 
+@pytest.mark.long
 def test_the_second_run_does_not_retry_a_failed_teardown(world: World) -> None:
     teardown = {"command": ["./scripts/flaky.sh", "down"], "idempotent": True}
     declare(world, "a/flaky", script='[ "${1:-}" != down ]', teardown=teardown)

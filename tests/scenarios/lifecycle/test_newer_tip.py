@@ -103,6 +103,7 @@ def test_an_invalid_tip_allows_only_work_that_destroys_nothing(world: World) -> 
     assert fixes == ["run `git pull`, push a commit that corrects the error, then run `nyl reconcile -e dev`"] * 2
 
 
+@pytest.mark.long
 def test_a_replacement_waits_if_the_tip_changes_its_producer_again(tmp_path: Path) -> None:
     tools.tofu()
     state = tmp_path / "disk.tfstate"

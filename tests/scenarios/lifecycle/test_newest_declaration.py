@@ -78,6 +78,7 @@ def test_a_rollback_does_not_remove_retain(world: World) -> None:
     assert outcome(world, "--source", old) == "retained"
 
 
+@pytest.mark.long
 def test_an_invalid_newest_declaration_stops_the_teardown(world: World) -> None:
     db(deploy(world), deletionPolcy="Retain").commit()
     world.remove(FILE).commit()

@@ -44,6 +44,7 @@ def advice(report, code=CLAIMED):
     return next(f"{found['message']} {found['fix']}" for found in report.diagnostics if found["code"] == code)
 
 
+@pytest.mark.long
 def test_renamed_unit_is_rejected_until_it_declares_moved_from(any_version):
     world, before = any_version, resource_ids(any_version)
     stack(world.remove("units/db.yaml"), "database").commit()
@@ -56,6 +57,7 @@ def test_renamed_unit_is_rejected_until_it_declares_moved_from(any_version):
     assert resource_ids(world) == before
 
 
+@pytest.mark.long
 def test_rollback_past_a_rename_moves_the_unit_back(applied):
     before, rollback = resource_ids(applied), ("--source", applied.git("rev-parse", "HEAD"), "--allow-teardown")
     stack(applied.remove("units/db.yaml"), "database", movedFrom="db").commit()
@@ -63,6 +65,7 @@ def test_rollback_past_a_rename_moves_the_unit_back(applied):
     assert (applied.reconcile(*rollback).verdicts(), resource_ids(applied)) == ({"db": "current"}, before)
 
 
+@pytest.mark.long
 def test_copied_backend_does_not_touch_a_held_unit_of_another_environment(any_version):
     world, before = any_version, resource_ids(any_version)
     world.nyl("hold", "-e", "dev", "--unit", "db", "--reason", "incident")
@@ -73,11 +76,13 @@ def test_copied_backend_does_not_touch_a_held_unit_of_another_environment(any_ve
     assert resource_ids(world) == before
 
 
+@pytest.mark.long
 def test_rejected_copy_does_not_block_the_owner(applied):
     stack(module(applied, "a", count=2), "copy", source="b").commit()
     assert applied.reconcile(exits=3).verdicts() == {"copy": "failed", "db": "executed"}
 
 
+@pytest.mark.long
 def test_state_that_another_environment_declares_is_not_destroyed(applied):
     before = resource_ids(applied)
     stack(applied, "db", environment="prod").commit()
@@ -129,6 +134,7 @@ def test_copy_of_a_state_file_is_recognized_by_its_lineage(applied):
     assert "same lineage" in advice(applied.reconcile(exits=3))
 
 
+@pytest.mark.long
 def test_changed_backend_stops_the_unit_until_it_is_accepted(any_version):
     world = stack(any_version, "db", state="b")
     world.commit()
@@ -139,6 +145,7 @@ def test_changed_backend_stops_the_unit_until_it_is_accepted(any_version):
     assert world.reconcile().verdicts() == {"db": "executed"}
 
 
+@pytest.mark.long
 def test_migrated_state_is_accepted_and_frees_its_old_location(applied):
     before = resource_ids(applied)
     tfstate(applied, "a").rename(tfstate(applied, "b"))
@@ -147,6 +154,7 @@ def test_migrated_state_is_accepted_and_frees_its_old_location(applied):
     assert resource_ids(applied, "b") == before
 
 
+@pytest.mark.long
 def test_older_copy_of_a_state_stops_the_unit_until_it_is_accepted(applied):
     shutil.copy(tfstate(applied, "a"), tfstate(applied, "b"))
     module(stack(applied, "db", state="b"), "a", count=2).commit()
@@ -164,6 +172,7 @@ def test_claim_without_a_serial_follows_a_state_that_got_another_name(applied):
     assert applied.reconcile("--reapply", "--unit", "db", "--reason", "test").verdicts() == {"db": "executed"}
 
 
+@pytest.mark.long
 def test_vanished_state_stops_execution_and_teardown(any_version):
     world = module(any_version, "a", count=2)
     world.commit()
@@ -252,6 +261,7 @@ def test_new_unit_that_has_not_run_protects_a_migrated_state(applied, case):
     assert (report.verdicts()["db"], len(resource_ids(applied))) == ("pending-teardown", 1)
 
 
+@pytest.mark.long
 def test_unit_whose_claim_was_rejected_can_be_removed(applied):
     stack(applied, "copy", source="b").commit()
     applied.reconcile(exits=3)

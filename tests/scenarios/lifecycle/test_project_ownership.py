@@ -56,6 +56,7 @@ def assert_rejected(world: World, repository: Path, owner: str, *commands: tuple
     assert world.ran() == []
 
 
+@pytest.mark.long
 @with_and_without_identity
 def test_a_sibling_project_is_rejected_even_after_the_owner_moved(tmp_path: Path, recorded: bool) -> None:
     a, b = project(tmp_path, "a", "one"), project(tmp_path, "b", "two")
@@ -69,6 +70,7 @@ def test_a_sibling_project_is_rejected_even_after_the_owner_moved(tmp_path: Path
     assert_rejected(b, a.origin, "moved/nyl.toml")
 
 
+@pytest.mark.long
 def test_every_change_is_rejected_until_the_owner_stops_declaring_it(tmp_path: Path) -> None:
     a, b = project(tmp_path, "a", "one"), project(tmp_path, "b", "two")
     b.write("nyl.toml", "[project]\nprevious_paths = ['/a']\n").commit()
@@ -82,6 +84,7 @@ def test_every_change_is_rejected_until_the_owner_stops_declaring_it(tmp_path: P
     b.nyl("publish-tree")
 
 
+@pytest.mark.long
 @with_and_without_identity
 def test_another_repository_is_rejected_and_a_shallow_mirror_is_not(tmp_path: Path, recorded: bool) -> None:
     shared, mirror, clone = tmp_path / "shared.git", tmp_path / "mirror.git", tmp_path / "clone"

@@ -282,6 +282,7 @@ def test_interrupted_unit_move_tears_nothing_down_and_resumes(deployed: World) -
     assert (observed(deployed, "bucket", "live"), deployed.ran()) == (before, [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("units", [[], ["--unit", "image", "--unit", "deploy"]])
 def test_publication_keeps_its_artifact_and_tree_through_renames(tmp_path: Path, units: list[str]) -> None:
     world = PublicationWorld(tmp_path)
@@ -301,6 +302,7 @@ def test_publication_keeps_its_artifact_and_tree_through_renames(tmp_path: Path,
     assert world.artifact("deploy", "live")["commit"] != tree["commit"]
 
 
+@pytest.mark.long
 def test_terraform_resources_survive_renames_and_a_switch_to_opentofu(world: World) -> None:
     tools.terraform()
     tools.tofu()

@@ -83,6 +83,7 @@ def test_a_retained_unit_that_no_longer_uses_the_scripts_protects_no_producer(wo
     assert remove(world, "seed ready server").verdicts()["server"] == "removed"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("edge", "dev"), [("data seed ready", "server"), ("data seed", "ready server")])
 def test_a_retained_unit_of_another_environment_keeps_the_server(world, edge, dev):
     deploy(world, edge.split())

@@ -65,6 +65,7 @@ def test_started_teardown_stays_started_and_can_be_forgotten_once_abandoned(worl
     world.nyl("state", "forget", "-e", "dev", "--unit", "bucket")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("idempotent", [True, False])
 def test_unit_runs_again_after_its_teardown_is_abandoned(world, idempotent):
     declare(world.environment(), "bucket", idempotent=idempotent, **FAILS).initialise().reconcile()

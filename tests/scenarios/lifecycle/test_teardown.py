@@ -232,6 +232,7 @@ def test_units_of_other_environments_keep_their_producer_unless_overridden(estat
     assert 'allowDependents: {"cache":["prod/shop"]}' in estate.message()
 
 
+@pytest.mark.long
 def test_an_environment_whose_state_cannot_be_read_may_use_the_unit(estate: World) -> None:
     estate.environment("prod").commit("Another environment")
     estate.nyl("state", "init", "-e", "prod")

@@ -308,6 +308,7 @@ def test_an_abandoned_teardown_is_an_attempt_that_an_operator_can_discard(shop):
     assert (shop.reconcile().verdicts()["cdn"], shop.ran()) == ("current", [])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("destination", ["edge", "core"])
 @pytest.mark.parametrize(
     "uses",

@@ -32,6 +32,7 @@ def resources(world):
     return sorted(file.name for file in (world.tmp / "cloud").iterdir())
 
 
+@pytest.mark.long
 def test_a_removal_cleans_up_after_every_failed_push(project):
     push(project, f"touch {WEB}", f"rm -f {WEB}")
     push(project, f"touch {QUEUE}; false", f"rm -f {QUEUE}", exits=3)
@@ -71,6 +72,7 @@ def test_up_warns_when_it_forgets_a_teardown(project):
     assert push(project, f"touch {QUEUE}", f"rm {QUEUE}").codes == {"NYL-TEARDOWN-INCOMPLETE"}
 
 
+@pytest.mark.long
 def test_source_corrects_an_inline_teardown_and_reads_the_current_outputs_of_dev(project):
     def cluster(endpoint):
         project.unit("cluster", writes={"endpoint": endpoint}, labels={"dev": "true"}).commit()
@@ -97,6 +99,7 @@ def test_source_keeps_the_recorded_spec_of_a_unit_that_it_lacks_or_cannot_render
     assert resources(project) == []
 
 
+@pytest.mark.long
 def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     unit(project, name="zone", teardown="rm zone", labels={"dev": "true"}, **ZONE).initialise().reconcile()
     refused = push(project, "true", f"echo {WEB}", values={"zone": from_unit("zone", "id")}, exits=1)
@@ -137,6 +140,7 @@ def test_a_failed_push_that_names_the_resource_of_dev_is_not_torn_down(project, 
     assert resources(project) == ["db"]
 
 
+@pytest.mark.long
 def test_up_first_tears_down_a_command_whose_claim_changes_or_passes_to_another_unit(project):
     push(project, f"touch {WEB}", f"rm {WEB}", claims=[WEB])
     assert push(project, f"touch {QUEUE}", f"rm {QUEUE}", claims=[QUEUE]).codes == set()
@@ -171,6 +175,7 @@ def test_up_fails_on_a_claim_that_dev_has_recorded_even_if_the_branch_hides_it(p
     assert resources(project) == ["pr-7.db"]
 
 
+@pytest.mark.long
 def test_a_preview_that_lost_one_of_its_claims_to_dev_says_how_to_release_the_others(project):
     push(project, f"touch {WEB} {QUEUE}", f"rm {WEB} {QUEUE}", claims=[WEB, QUEUE])
     unit(project, "true", "true", name="taker", labels={"dev": "true"}, claims=["pr-7.web"]).initialise().reconcile()

@@ -48,6 +48,7 @@ def die_at(world, point, name):
     world.nyl("lease", "break", "-e", name, "--reason", "the runner was deleted")
 
 
+@pytest.mark.long
 def test_branches_get_separate_resources_that_outlive_the_branch_until_their_removal(project):
     project.initialise().reconcile()
     dev = resource_ids(project, "dev"), project.state()
@@ -80,6 +81,7 @@ def test_branches_get_separate_resources_that_outlive_the_branch_until_their_rem
     assert (resource_ids(project, "dev"), project.state()) == dev
 
 
+@pytest.mark.long
 def test_the_state_of_dev_is_refused_and_survives_the_removal(project):
     project.initialise().reconcile()
     up(project, "pr-8")
@@ -139,6 +141,7 @@ def test_a_removal_waits_for_a_deployment(project):
     assert (resource_ids(project, "pr-7"), preview_refs(project)) == (set(), [])
 
 
+@pytest.mark.long
 def test_prune_removes_the_resources_of_a_killed_first_run(project):
     project.commit()
     die_at(project, "before push of checkpoints #2", "pr-7")
@@ -152,6 +155,7 @@ def test_prune_removes_the_resources_of_a_killed_first_run(project):
     assert up(project).verdicts("pr-7") == {"app": "recovered"}
 
 
+@pytest.mark.long
 def test_a_failed_apply_is_retried_and_neither_a_broken_module_nor_a_policy_stops_the_removal(project):
     provision(project, "exit 1").commit()
     up(project, exits=3)
@@ -177,6 +181,7 @@ def importing(world, arguments="", **variables):
     return world.write("stacks/app/main.tf", text).write("units/app.yaml", unit)
 
 
+@pytest.mark.long
 def test_a_preview_imports_nothing_and_deploys_after_the_printed_fix(project):
     importing(project).initialise()
     refused = up(project, exits=3).unit("app", "pr-7")["detail"]
@@ -193,6 +198,7 @@ def test_a_preview_imports_nothing_and_deploys_after_the_printed_fix(project):
     assert (resource_ids(project, "pr-7"), preview_refs(project)) == (set(), [])
 
 
+@pytest.mark.long
 def test_a_removal_keeps_a_resource_that_an_earlier_release_imported(project):
     importing(project, "for_each = []").initialise()
     up(project)

@@ -110,6 +110,7 @@ def test_a_teardown_of_all_units_asks_as_a_removal_does(project, fix, left):
     assert resources(project) == left
 
 
+@pytest.mark.long
 def test_claims_of_an_update_count_before_dev_has_recorded_any(project):
     deploy(declare(project, PIPED))
     down(project, exits=2)
@@ -127,6 +128,7 @@ def test_a_shared_resource_that_is_tagged_with_the_name_survives_prune_and_the_s
     assert (resources(project), preview_refs(project)) == (["bucket"], [])
 
 
+@pytest.mark.long
 def test_both_fixes_combine_if_a_shared_unit_depends_on_one_of_the_previews_own(project):
     deploy(declare(declare(project, PIPED), TAGGED, "bucket", dependsOn=["db"]))
     kept = down(project, exits=2)

@@ -42,6 +42,7 @@ def remove_job(world: World) -> None:
     world.reconcile()
 
 
+@pytest.mark.long
 def test_a_released_script_runs_again_only_if_it_is_changed_or_added_again(world: World) -> None:
     release(world)
     remove_job(world)
@@ -61,6 +62,7 @@ def test_tearing_down_the_environment_forgets_its_released_scripts(world: World)
     assert "formerUnits" not in world.stored("desired/environment.yaml", "desired")
 
 
+@pytest.mark.long
 def test_a_moved_unit_is_read_in_its_new_environment(world: World) -> None:
     release(world, forwardOnly=True)
     app(job(world, "v2", "shared", forwardOnly=True), id=from_unit("job", "id", "shared")).commit()
@@ -81,6 +83,7 @@ def test_a_reader_in_a_third_environment_follows_the_move(world: World) -> None:
     assert world.reconcile("-e", "prod", "--source", before).verdicts("prod") == {"reader": "executed"}
 
 
+@pytest.mark.long
 def test_a_unit_moves_from_a_promoted_environment_to_its_source_before_the_promotion(world: World) -> None:
     promote(settled(job(world, environment="staging", claims=["db"])))
     world.reconcile("-e", "staging")
@@ -105,6 +108,7 @@ def replace_job(world: World, **spec: Any) -> str:
     return before
 
 
+@pytest.mark.long
 def test_a_rollback_names_a_replaced_script_and_the_command_that_runs_it(world: World) -> None:
     release(world)
     before = replace_job(world)
@@ -139,6 +143,7 @@ def test_a_rollback_names_a_restored_script_that_still_waits_for_its_producer(wo
     assert skipped(world.reconcile("--source", before, exits=3)) == {"job": "error"}
 
 
+@pytest.mark.long
 def test_a_rollback_runs_a_removed_script_whose_inputs_differ(world: World) -> None:
     release(world)
     before = world.git("rev-parse", "HEAD")
@@ -150,6 +155,7 @@ def test_a_rollback_runs_a_removed_script_whose_inputs_differ(world: World) -> N
     assert world.ran() == ["job", "app"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_imported", [False, True])
 def test_a_rollback_names_a_script_whose_replacement_was_interrupted(world: World, is_imported: bool) -> None:
     release(world.unit("other", labels={"in": "dev"}))

@@ -60,6 +60,7 @@ def promoted(world: World) -> World:
     return world.initialise("dev", "prod")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("project", ["following", "promoted"])
 def test_the_rollback_skips_every_failed_version_in_a_shallow_clone(request, project: str) -> None:
     world = request.getfixturevalue(project)
@@ -73,6 +74,7 @@ def test_the_rollback_skips_every_failed_version_in_a_shallow_clone(request, pro
     assert (live(world), incident(world)) == (["v1", "v1"], None)
 
 
+@pytest.mark.long
 def test_the_failed_run_names_the_promotion_to_restore_once(promoted: World) -> None:
     good = deploy(promoted, "v1", idempotent=True)
     deploy(promoted, "v2", fails=True, idempotent=True)
@@ -82,6 +84,7 @@ def test_the_failed_run_names_the_promotion_to_restore_once(promoted: World) -> 
     assert "--revision" not in failed.diagnostics[-1]["fix"]
 
 
+@pytest.mark.long
 def test_a_terminal_says_version_where_a_pipe_says_state(promoted: World) -> None:
     promoted.reconcile("-e", "dev")
     promote = f"promote {pipeline.PATH} --dry-run"
@@ -91,6 +94,7 @@ def test_a_terminal_says_version_where_a_pipe_says_state(promoted: World) -> Non
     assert "  version: " in shown
 
 
+@pytest.mark.long
 def test_a_failed_hotfix_is_rolled_back_to_the_promoted_version(promoted: World) -> None:
     deploy(promoted, "v1")
     hotfix = commit_version(promoted, "v2", fails=True)
@@ -99,6 +103,7 @@ def test_a_failed_hotfix_is_rolled_back_to_the_promoted_version(promoted: World)
     assert live(promoted) == ["v1", "v1"]
 
 
+@pytest.mark.long
 def test_the_rollback_of_a_killed_run_imports_it_first(world: World) -> None:
     world.environment().unit("app").unit("migrate", dependsOn=["app"]).initialise().reconcile()
     world.unit("app", script=": v2").unit("migrate", script=crashes.waits(world), dependsOn=["app"]).commit("v2")
@@ -120,6 +125,7 @@ def test_the_rollback_tears_down_no_newer_unit(following: World) -> None:
     assert following.ran() == ["app", "migrate"]
 
 
+@pytest.mark.long
 def test_a_version_counts_once_its_last_unit_is_approved(following: World) -> None:
     first = deploy(following, "v1")
     second = commit_version(following, "v2", approval="manual")
@@ -132,6 +138,7 @@ def test_a_version_counts_once_its_last_unit_is_approved(following: World) -> No
     assert incident(following)["lastComplete"]["sourceCommit"] == second
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fails_first", [False, True])
 def test_a_hold_does_not_make_the_failing_version_complete(following: World, fails_first: bool) -> None:
     deploy(following, "v1", idempotent=True)
@@ -146,6 +153,7 @@ def test_a_hold_does_not_make_the_failing_version_complete(following: World, fai
     assert live(following) == ["v1", "v1"]
 
 
+@pytest.mark.long
 def test_a_hold_does_not_hide_a_change_that_breaks_a_consumer(following: World) -> None:
     tested = f"grep -q v1 {shlex.quote(str(following.tmp))}/app-prod"
     check = {"script": tested, "dependsOn": [{"unit": "app", "rerun": True}], "idempotent": True}
@@ -159,6 +167,7 @@ def test_a_hold_does_not_hide_a_change_that_breaks_a_consumer(following: World) 
     assert incident(following)["rollback"] == [f"nyl reconcile -e prod --source {good} --no-destroy"]
 
 
+@pytest.mark.long
 def test_a_version_is_complete_if_its_held_unit_was_current(following: World) -> None:
     deploy(following, "v1")
     following.nyl("hold", "-e", "prod", "--unit", "migrate", "--reason", "backup")

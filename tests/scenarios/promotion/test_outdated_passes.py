@@ -96,6 +96,7 @@ def test_a_pass_survives_a_rename_a_new_dependency_and_unrelated_executions(worl
     assert (world.ran(), results(world)) == (["other"], {"smoke": "pass"})
 
 
+@pytest.mark.long
 def test_an_indirect_dependency_in_another_environment_outdates_a_pass(world: World) -> None:
     service(world).environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
     qa = {"name": "qa", "from": "external"}

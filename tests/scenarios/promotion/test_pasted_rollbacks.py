@@ -125,6 +125,7 @@ def routine_replacement(shop):
     shop.infra("orders", release="v2").web("bad").release(exits=3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "fail", [failing_migration, script_after_a_migration, timeout, smoke_test, new_unit, teardown, routine_replacement]
 )
@@ -137,6 +138,7 @@ def test_one_paste_restores_the_previous_version(shop, fail):
     assert (shop.tmp / "cache-prod").exists() is (fail in (new_unit, teardown))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("promoted", [False, True])
 def test_a_hold_finishes_the_rollback_and_keeps_an_added_resource(tmp_path, promoted):
     shop = deployed(tmp_path, promoted=promoted)
@@ -163,6 +165,7 @@ def failing_test_of_a_module(shop):
     shop.infra("orders", "reports").release(exits=3)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fail", [failing_apply, failing_test_of_a_module])
 def test_the_first_advice_restores_a_broken_module_instead_of_holding_it(shop, fail):
     before = shop.databases()
@@ -173,6 +176,7 @@ def test_the_first_advice_restores_a_broken_module_instead_of_holding_it(shop, f
     assert (stopped.unit("infra", "prod")["suspect"], shop.databases(), shop.rollback()) == (True, before, [])
 
 
+@pytest.mark.long
 def test_the_digest_finishes_a_rollback_whose_failed_unit_is_already_restored(shop):
     before = shop.databases()
     shop.infra("orders", "reports").script("dns", "bad").release(exits=3)
@@ -183,6 +187,7 @@ def test_the_digest_finishes_a_rollback_whose_failed_unit_is_already_restored(sh
     assert (shop.live("dns"), shop.databases(), shop.rollback()) == (["v1"], before, [])
 
 
+@pytest.mark.long
 def test_the_rollback_is_printed_until_the_failed_unit_is_approved(shop):
     good = shop.web("v2", approval="manual").release("--approve=web")
     shop.web("bad", approval="manual").release("--approve=web", exits=3)
@@ -192,6 +197,7 @@ def test_the_rollback_is_printed_until_the_failed_unit_is_approved(shop):
     assert (shop.live("web"), shop.rollback()) == (["v2"], [])
 
 
+@pytest.mark.long
 def test_a_unit_that_waits_for_approval_does_not_undo_other_releases(shop):
     shop.script("dns", "v2", approval="manual").infra("orders", "reports").release(exits=2)
     shop.web("v3").release(exits=2)
@@ -201,6 +207,7 @@ def test_a_unit_that_waits_for_approval_does_not_undo_other_releases(shop):
     assert (shop.live("web", "dns"), shop.databases(), shop.rollback()) == (["v3", "v1"], before, [])
 
 
+@pytest.mark.long
 def test_runs_of_single_units_are_neither_undone_nor_completed(shop):
     shop.web("v2").script("dns", "v2").release("--unit=web")
     shop.infra("orders", "reports").release("--unit=infra")
@@ -210,6 +217,7 @@ def test_runs_of_single_units_are_neither_undone_nor_completed(shop):
     assert (shop.live("web", "dns"), shop.databases(), shop.rollback()) == (["v2", "v1"], before, [])
 
 
+@pytest.mark.long
 def test_a_failed_migration_has_one_rollback_that_does_not_contradict_itself(tmp_path):
     shop = deployed(tmp_path, promoted=True)
     failing_migration(shop)

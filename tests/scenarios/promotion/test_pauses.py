@@ -101,6 +101,7 @@ def test_a_failed_rollback_announces_its_pause_and_advises_a_retry(world: World)
     assert "nyl hold" not in failed.stdout
 
 
+@pytest.mark.long
 def test_only_the_rollback_has_a_command_until_there_is_a_fix(paused: World) -> None:
     assert "--no-destroy" in run_script("nyl plan -e dev --source HEAD~2", paused.project, paused.environ)
     assert "This commit was rolled back" in run_script("nyl plan -e dev", paused.project, paused.environ)
@@ -124,6 +125,7 @@ def test_status_continues_a_rollback_that_stopped_halfway(world, options):
     assert incident["rollback"] == [f"nyl reconcile -e dev --source {good}{options} --no-destroy"]
 
 
+@pytest.mark.long
 def test_the_rollback_that_a_failed_run_prints_covers_the_units_that_it_selected(world):
     down = world.tmp / "down"
     world.environment().unit("other").unit("app", script=f"test ! -e '{down}'", idempotent=True).initialise()

@@ -32,6 +32,7 @@ def test_the_plan_of_a_first_promotion_writes_nothing_and_covers_its_reconcile(t
     assert world.ran() == ["deploy"]
 
 
+@pytest.mark.long
 def test_a_rollback_is_planned_without_a_reason_and_with_its_old_values(pending: World) -> None:
     old, file = pending.git("rev-parse", "HEAD^"), pending.tmp / "plan.json"
     promote(pending)

@@ -47,6 +47,7 @@ def test_a_reviewed_promotion_writes_one_desired_commit(pending):
     assert f"{head}  yes" in pending.nyl("get", "promotions", "-e", "staging").stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "state", [{}, {"desiredRef": "nyl/dev", "observedRef": "nyl/dev"}], ids=["two-refs", "one-ref"]
 )
@@ -162,6 +163,7 @@ def test_a_renamed_path_does_not_undo_a_rollback(pending):
     assert pending.report("promote", "release", exits=2).codes == {"NYL-PROMOTE-ROLLBACK"}
 
 
+@pytest.mark.long
 def test_a_record_survives_a_move_and_a_rename_of_the_target(pending):
     pending.reconcile("-e", "staging")
     before, state = record(pending), {"desiredRef": "state", "observedRef": "state", "path": "moved"}

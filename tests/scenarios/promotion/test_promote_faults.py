@@ -48,6 +48,7 @@ def finish(world: World, process: Started, exits: int = 0):
     return json.loads(stdout)
 
 
+@pytest.mark.long
 def test_a_crash_at_any_fault_point_leaves_the_old_or_the_new_record(tmp_path):
     outcomes = set()
     for index in range(20):
@@ -85,6 +86,7 @@ def test_a_lost_lease_writes_nothing(pending):
     assert promoted(pending) == versions(pending)[0]
 
 
+@pytest.mark.long
 def test_a_waiting_reconcile_uses_the_new_commit_with_the_new_values(pending):
     promotion = start_paused(pending, "promote", PATH)
     reconcile = start_waiting(pending, "reconcile", "-e", "staging")
@@ -93,6 +95,7 @@ def test_a_waiting_reconcile_uses_the_new_commit_with_the_new_values(pending):
     assert pending.ran() == ["deploy"]
 
 
+@pytest.mark.long
 def test_a_waiting_promotion_reads_the_evidence_after_taking_the_lease(pending):
     reconcile = start_paused(pending, "reconcile", "-e", "staging")
     promotion = start_waiting(pending, "promote", PATH)

@@ -52,6 +52,7 @@ def test_a_promoted_value_has_the_key_of_the_same_literal(target: World) -> None
     assert target.reconcile(*STAGING).verdicts("staging") == {"deploy": "current"}
 
 
+@pytest.mark.long
 def test_a_promoted_value_stays_data_until_teardown(target: World) -> None:
     value = {"a": REFERENCE, "b": {"fromUnit": {"unit": "x"}}, "c": "{{ values.x }}"}
     seen = target.tmp / "inputs"
@@ -62,6 +63,7 @@ def test_a_promoted_value_stays_data_until_teardown(target: World) -> None:
     assert yaml.safe_load(seen.read_text()) == {"image": value}
 
 
+@pytest.mark.long
 def test_a_saved_plan_does_not_cover_a_later_promotion(target: World) -> None:
     target.unit("first", labels=LABELS)
     target.unit("second", labels=LABELS, values={"image": REFERENCE}, dependsOn=["first"])
@@ -86,6 +88,7 @@ def test_a_plan_can_assume_the_promotion_of_a_value(target: World) -> None:
     assert target.ran() == ["deploy"]
 
 
+@pytest.mark.long
 def test_a_release_input_receives_a_promoted_value_of_its_type(tmp_path: Path) -> None:
     world = PublicationWorld(tmp_path)
     world.bind("{platform/web: {image: {fromPromotion: {value: image}}}}")

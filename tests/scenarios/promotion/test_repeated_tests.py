@@ -49,6 +49,7 @@ def test_a_change_to_an_indirect_dependency_repeats_the_test_and_can_be_promoted
     assert world.reconcile().environment()["written"] == []
 
 
+@pytest.mark.long
 def test_a_test_that_a_run_excludes_waits_for_the_next_one(world: World) -> None:
     service(world).initialise().reconcile()
     (world.tmp / "plan.json").write_text(world.plan().stdout)

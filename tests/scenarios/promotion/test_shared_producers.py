@@ -68,6 +68,7 @@ def replace_network(world):
     return app(network(world.remove("units/first.yaml"), "lan", "second"), "lan")
 
 
+@pytest.mark.long
 def test_a_replaced_producer_is_readable_until_its_teardown_starts(deployed):
     replace_network(deployed).commit()
     report = deployed.reconcile(*ALL, exits=2)
@@ -79,6 +80,7 @@ def test_a_replaced_producer_is_readable_until_its_teardown_starts(deployed):
     assert deployed.reconcile("-e", "staging", exits=2).codes == {UNAVAILABLE}
 
 
+@pytest.mark.long
 def test_a_rollback_reads_a_producer_whose_old_name_was_given_to_another_unit(deployed):
     release(app(network(deployed, "lan", movedFrom="net"), "lan"))
     network(network(deployed, "lan"), "net", "second", output="address").commit()
@@ -100,6 +102,7 @@ def test_a_producer_is_readable_under_the_former_name_of_its_environment(deploye
     assert "staging/app" in deployed.nyl("teardown", "-e", "core", "--unit", "net", exits=2).stderr
 
 
+@pytest.mark.long
 def test_a_rollback_whose_producer_is_gone_is_refused_until_it_is_declared_again(deployed):
     release(replace_network(deployed))
     promoted = record(deployed)
@@ -122,6 +125,7 @@ def test_a_rollback_whose_output_is_gone_is_refused_unless_its_reader_is_held(de
     roll_back(deployed)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("spec", [{}, {"fingerprint": ["true"]}])
 def test_a_skipped_migration_does_not_need_its_old_producer(deployed, spec):
     def version(producer):

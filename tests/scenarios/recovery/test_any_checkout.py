@@ -46,6 +46,7 @@ def killed_at_second_commit(world: World) -> Path:
     return laptop
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("change_checkout", "decision"),
     [(behind, "--retry"), (feature_branch, "--unchanged"), (detached, "--unchanged"), (dirty, "--retry")],

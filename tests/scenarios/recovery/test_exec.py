@@ -381,6 +381,7 @@ def test_in_github_actions_the_runner_takes_nothing_of_the_tool_for_a_command(he
     assert any("set-output" in line for line in between)
 
 
+@pytest.mark.long
 def test_wherever_nyl_dies_no_tool_has_started_that_is_not_recorded(held: World) -> None:
     for index in range(10):
         began = held.tmp / f"began-{index}"

@@ -172,6 +172,7 @@ def cases():
         yield pytest.param(tool, operation, events, id="-".join([tool, operation, *names]))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("tool", "operation", "events"), list(cases()))
 def test_an_interruption_ends_as_it_does_by_hand(tmp_path, tool, operation, events):
     tools.tool(tool)

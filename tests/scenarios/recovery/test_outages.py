@@ -126,6 +126,7 @@ def test_the_next_run_releases_the_lease_of_a_run_whose_transition_failed(world:
     assert world.reconcile().verdicts() == {"account": "imported", "user": "imported"}
 
 
+@pytest.mark.long
 def test_a_rejected_checkpoint_is_saved(world: World) -> None:
     hook = world.origin / "hooks/pre-receive"
     declare(world, f"printf '#!/bin/sh\\necho The token expired; exit 1' > '{hook}'; chmod +x '{hook}'")
@@ -160,6 +161,7 @@ def test_breaking_the_lease_of_one_run_spares_another(world: World, saved: Path)
     assert live_run(world) in rejected.stdout
 
 
+@pytest.mark.long
 def test_a_result_that_arrives_during_the_retries_is_saved_immediately(world: World) -> None:
     gone, runs = world.tmp / "gone.git", world.root / ".git/nyl/saved-runs"
     wait = f"until [ -d {runs} ]; do sleep 0.05; done"

@@ -55,6 +55,7 @@ def _apply(world: World, *options: str, exits: int = 0) -> Any:
     return world.reconcile("--plan", world.tmp / "plan.json", *options, exits=exits)
 
 
+@pytest.mark.long
 def test_consumers_run_only_within_their_previews(world: World) -> None:
     _stack(world, "net", "a")
     _stack(world, "app", from_unit("net", "known"))
@@ -102,6 +103,7 @@ def test_only_destructive_changes_need_approval(world: World) -> None:
     assert "does not produce a plan" in world.unit("job", approval=approval).nyl("validate", exits=1).stderr
 
 
+@pytest.mark.long
 def test_a_teardown_waits_if_the_infrastructure_changed(world: World) -> None:
     _stack(world, "db", "a").initialise().reconcile()
     _review(world.remove("units/db.yaml"))
@@ -231,6 +233,7 @@ def test_a_provisioner_cannot_change_after_the_plan(world: World) -> None:
     assert "execution key changed" in run.unit("app")["detail"]
 
 
+@pytest.mark.long
 def test_an_unseen_destruction_reports_its_plan_and_runs_with_that_digest(world: World) -> None:
     _stack(world.unit("job", teardown=["true"]), "db", "a").initialise().reconcile()
     _review(_stack(world.remove("units/job.yaml"), "db", "b"))

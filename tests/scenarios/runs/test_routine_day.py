@@ -38,6 +38,7 @@ def test_adding_editing_and_renaming_show_no_warning(world: World) -> None:
     shown(world, "reconcile -e dev")
 
 
+@pytest.mark.long
 def test_a_removal_warns_only_while_its_teardown_waits(world: World) -> None:
     world.environment().unit("cache", teardown=["true"]).unit("smoke").initialise().reconcile()
     world.remove("units/cache.yaml").remove("units/smoke.yaml").commit()
@@ -50,6 +51,7 @@ def test_a_removal_warns_only_while_its_teardown_waits(world: World) -> None:
     assert "[!CAUTION]" not in done
 
 
+@pytest.mark.long
 def test_several_removals_share_one_warning_whose_command_tears_all_down(world: World) -> None:
     world.environment().unit("image").unit("db", teardown=["echo", "db"], approval="manual")
     world.unit("web", teardown=["echo", "web"], dependsOn=["image"]).initialise().reconcile("--approve", "db")

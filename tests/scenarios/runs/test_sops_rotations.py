@@ -82,6 +82,7 @@ def test_rotation_is_not_idle_among_several_environments(world):
     assert sorted(world.ran()) == ["db", "db", "web", "web"]
 
 
+@pytest.mark.long
 def test_failed_release_is_repaired_by_deploying_the_rotation(world):
     world.initialise().reconcile()
     rotate(world)
@@ -98,6 +99,7 @@ def test_status_page_shows_a_pending_rotation(world):
     assert ROTATED in (world.tmp / "status.html").read_text()
 
 
+@pytest.mark.long
 def test_promotion_warns_and_its_failed_release_is_repaired_by_deploying_the_rotation(world):
     path = resource(
         "gitops.nyl/v1", "PromotionPath", "release", {"from": {"environment": "dev"}, "to": {"environment": "prod"}}

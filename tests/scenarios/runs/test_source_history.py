@@ -74,6 +74,7 @@ def test_a_branch_named_main_is_not_protected_unless_it_is_the_default(world: Wo
     assert (world.ran(), world.refs()) == ([], before)
 
 
+@pytest.mark.long
 def test_a_teardown_fetches_only_the_recorded_commit(world: World, server: HttpGit) -> None:
     history = start(world)
     world.reconcile()

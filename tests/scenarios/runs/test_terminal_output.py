@@ -6,6 +6,8 @@ import re
 import subprocess
 from contextlib import suppress
 
+import pytest
+
 from tests.support import tools
 from tests.support.environment import nyl_executable
 from tests.support.worlds import stacks
@@ -96,6 +98,7 @@ def test_a_plan_shows_its_diff_once_and_setup_output_only_on_failure(world: Worl
     assert "Error: Reference to undeclared input variable" in failed
 
 
+@pytest.mark.long
 def test_a_policys_output_appears_once_and_its_waiver_is_in_the_history(world: World) -> None:
     tools.tofu()
     policy(world.environment(), command="echo too expensive; false", enforcement="approval")

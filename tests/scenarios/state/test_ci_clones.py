@@ -35,6 +35,7 @@ def add_transitions(world: World, count: int) -> None:
     world.git("fast-import", "--quiet", cwd=world.origin, stdin="".join(stream))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("clone", "environ"), [(shallow_clone, {}), (actions_checkout, CI)])
 def test_cost_does_not_depend_on_history(world: World, server: HttpGit, clone: Clone, environ: dict[str, str]) -> None:
     world.pair().initialise().reconcile()
@@ -52,6 +53,7 @@ def test_cost_does_not_depend_on_history(world: World, server: HttpGit, clone: C
     assert server.bytes_sent() < 20 * 1024
 
 
+@pytest.mark.long
 def test_the_commits_of_teardown_scripts_take_one_fetch(world: World, server: HttpGit) -> None:
     world.environment().write("down.sh", "true").initialise()
     for name in ("a", "b", "c"):
@@ -71,6 +73,7 @@ def test_a_chain_takes_one_push_per_unit(world: World, server: HttpGit) -> None:
     assert server.round_trips() <= 16
 
 
+@pytest.mark.long
 def test_environments_share_fetches_and_pushes(world: World, server: HttpGit) -> None:
     names = [f"e{index}" for index in range(10)]
     for name in names:
@@ -97,6 +100,7 @@ def test_environments_share_fetches_and_pushes(world: World, server: HttpGit) ->
     assert not [ref for ref in world.refs() if ref.startswith("refs/nyl/")]
 
 
+@pytest.mark.long
 def test_commands_that_read_history_match_a_full_clone(world: World, server: HttpGit) -> None:
     world.pair().initialise().reconcile()
     revision = world.state()[:12]

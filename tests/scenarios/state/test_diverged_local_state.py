@@ -45,6 +45,7 @@ def follow_fix(world: World, report: Invocation, code: str, exits: int = 0) -> I
     return report
 
 
+@pytest.mark.long
 def test_results_of_different_units_are_all_kept(world: World) -> None:
     world.unit("seed", writes={"rows": 1}, teardown=["true"]).commit(push=False)
     world.reconcile(*APPROVED)
@@ -60,6 +61,7 @@ def test_results_of_different_units_are_all_kept(world: World) -> None:
     world.nyl("state", "check", "-e", "dev")
 
 
+@pytest.mark.long
 def test_a_unit_that_ran_on_both_sides_is_uncertain_until_it_is_retried(world: World) -> None:
     world.reconcile(*APPROVED, "--unit", "web", "--reapply", "--reason", "outage")
     deploy_in_ci(world)
@@ -73,6 +75,7 @@ def test_a_unit_that_ran_on_both_sides_is_uncertain_until_it_is_retried(world: W
     assert world.reconcile().verdicts()["web"] == "executed"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("remote_tears_down", [False, True])
 def test_a_teardown_on_one_side_and_an_update_on_the_other_are_uncertain(world: World, remote_tears_down: bool) -> None:
     if remote_tears_down:
@@ -88,6 +91,7 @@ def test_a_teardown_on_one_side_and_an_update_on_the_other_are_uncertain(world: 
     world.nyl("state", "check", "-e", "dev")
 
 
+@pytest.mark.long
 def test_a_run_before_the_merge_does_not_undo_a_local_result(world: World) -> None:
     world.unit("web", idempotent=True).commit()
     world.reconcile()
@@ -121,6 +125,7 @@ def test_a_failure_keeps_the_local_success_before_it(world: World) -> None:
     assert world.ran() == []
 
 
+@pytest.mark.long
 def test_teardowns_and_holds_are_imported_and_other_operations_are_listed(world: World) -> None:
     world.unit("job").unit("cache").remove("units/seed.yaml").commit()
     world.reconcile(*APPROVED, "--allow-teardown")
@@ -135,6 +140,7 @@ def test_teardowns_and_holds_are_imported_and_other_operations_are_listed(world:
     assert world.ran() == []
 
 
+@pytest.mark.long
 def test_an_interrupted_local_run_follows_the_local_runs_before_it(world: World) -> None:
     world.unit("job", script='test "$1" = 1 || { kill -TERM $PPID; exec sleep 60; }', arguments=["1"]).commit()
     world.reconcile(*APPROVED)
@@ -144,6 +150,7 @@ def test_an_interrupted_local_run_follows_the_local_runs_before_it(world: World)
     assert follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED", exits=4).verdicts()["job"] == "uncertain"
 
 
+@pytest.mark.long
 def test_environments_on_a_shared_branch_are_published_together(tmp_path: Path) -> None:
     world = World(tmp_path)
     for name in ("dev", "staging"):

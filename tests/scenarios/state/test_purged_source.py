@@ -39,6 +39,7 @@ def deploy(world: World, clone: Path) -> None:
     world.reconcile("-e", "staging", cwd=clone)
 
 
+@pytest.mark.long
 def test_promoting_again_ends_the_stop_and_runs_no_unit(world: World, new_ids: dict[str, str]) -> None:
     assert world.git("log", "--all", "--", "key.pem", cwd=world.origin) == ""
     clone = world.clone("ci", "--depth=1")
@@ -49,6 +50,7 @@ def test_promoting_again_ends_the_stop_and_runs_no_unit(world: World, new_ids: d
     assert world.ran() == []
 
 
+@pytest.mark.long
 def test_commands_that_need_an_old_commit_work_with_its_new_id(world: World, new_ids: dict[str, str]) -> None:
     first = new_ids[world.git("rev-parse", "HEAD^")]
     clone = world.clone("new")
@@ -65,6 +67,7 @@ def test_commands_that_need_an_old_commit_work_with_its_new_id(world: World, new
     assert world.ran() == ["migrate"]
 
 
+@pytest.mark.long
 def test_a_secret_is_removed_from_a_deploy_branch_without_drift(tmp_path: Path) -> None:
     tool("git-filter-repo", "run `scripts/tools --system`")
     copied(tmp_path / "world", published)

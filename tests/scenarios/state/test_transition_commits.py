@@ -3,6 +3,7 @@
 import json
 import re
 
+import pytest
 import yaml
 
 from tests.support.worlds.world import World
@@ -113,6 +114,7 @@ def test_reading_needs_no_identity(reconciled: World) -> None:
     reconciled.nyl("history", "-e", "dev")
 
 
+@pytest.mark.long
 def test_dates_and_names_never_come_from_the_environment(pair: World) -> None:
     pair.reconcile(environ={"GIT_COMMITTER_DATE": "2001-01-01T00:00:00Z", "GIT_AUTHOR_DATE": "2001-01-01T00:00:00Z"})
     assert not pair.git("log", "-1", "--format=%aI %cI", pair.state(), cwd=pair.origin).startswith("2001")

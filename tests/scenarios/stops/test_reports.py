@@ -149,6 +149,7 @@ def test_a_saved_plan_publishes_a_new_image_in_one_run(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.long
 def test_the_hint_after_a_failed_rollback_deploys_the_promoted_commit_again(project: Project) -> None:
     with_production(project, {}, source={"fromPromotion": {"path": "release"}})
     project.initialise("prod")

@@ -20,6 +20,7 @@ def directory(tmp_path_factory):
     return tmp_path_factory.mktemp("team")
 
 
+@pytest.mark.long
 @pytest.mark.tools
 @pytest.mark.parametrize("name", SETTLING)
 def test_the_history_holds_without_extra_steps(directory, name):

@@ -53,6 +53,7 @@ def test_it_keeps_its_promises(either: Module) -> None:
     assert driver_problems(either.driver, specs) == ()
 
 
+@pytest.mark.long
 def test_it_looks_after_what_it_applied(sized: Module) -> None:
     checkouts = sized.context.checkouts
     assert aftercare_problems(sized.driver, sized.unit, sized.checkout, checkouts, admitted(sized)) == ()

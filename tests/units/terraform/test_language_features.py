@@ -59,6 +59,7 @@ def test_a_variable_can_select_a_module_source(either: Module) -> None:
     assert [run(either, "state", each)[0] for each in ("pull", "list")] == [0, 0]
 
 
+@pytest.mark.long
 def test_variables_configure_the_backend_and_encryption(tmp_path: Path) -> None:
     tofu = Module(tmp_path / "unit", "tofu")
     tofu.write(ENCRYPTED + SIZED + SHOWN)

@@ -155,6 +155,7 @@ def stacks(world: World) -> World:
     return world.write("root.hcl", terragrunt.local_root(world.tmp)).write("module/main.tf", terragrunt.MODULE)
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_a_permanent_mock_fails_the_check_once_nyl_deploys(stacks):
     optional = terragrunt.dependency("../vpn", "enabled = false", 'mock_outputs = { value = "none" }')

@@ -81,6 +81,7 @@ def test_an_apply_that_restores_the_stored_values_does_not_raise_the_claimed_ser
     assert (file.exists(), claims[-1]) == (True, stored(server))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("program", ["terraform", "encrypted tofu"])
 def test_a_refused_claim_stops_the_apply(module: Module, server: StateServer, program: str) -> None:
     module.write(HTTP + SIZED)

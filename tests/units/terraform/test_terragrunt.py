@@ -381,6 +381,7 @@ ONLY_PLANS = 'mock_outputs_allowed_terraform_commands = ["plan"]'
 USES_ID = "inputs = { size = dependency.net.outputs.id }"
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_a_plan_may_use_mocks_but_an_apply_may_not(module: Terragrunt) -> None:
     module.configure(dependency(ONLY_PLANS) + USES_ID)
@@ -412,6 +413,7 @@ def test_unused_mocks_do_not_stop_a_unit_and_hooks_see_a_clean_checkout(module: 
     assert git(["git", "ls-files", "-v", file]).startswith("H ")
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_a_teardown_may_use_mocks_only_if_the_state_has_no_resources(module: Terragrunt) -> None:
     module.configure(dependency() + USES_ID)
@@ -444,6 +446,7 @@ def test_an_old_terragrunt_is_refused_before_it_runs(module: Terragrunt, version
     assert f"requires Terragrunt 1.0 or later, but {module.bin}/terragrunt {problem}" in module.failure()
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_the_workspace_that_a_hook_selects_is_claimed(module: Terragrunt) -> None:
     select = 'execute = ["tofu", "workspace", "select", "-or-create", "blue"]'

@@ -122,6 +122,7 @@ def test_removed_blocks_and_tainted_or_requested_replacements_are_applied(either
     assert replaced == {"box": True, "tainted": True}
 
 
+@pytest.mark.long
 @pytest.mark.tools
 def test_terragrunt_stops_for_exactly_the_variables_that_would_take_effect(tmp_path):
     names = ("default", "input", "option", "file", "env")
