@@ -115,6 +115,28 @@ class TreeListing(Mapping[str, TreeEntry]):
                 break
             yield path, self._entry(self._starts[position])
 
+    def walk(self, folder: str, prunes: Callable[[str], bool]) -> Iterator[str]:
+        """Yield the paths under a directory, relative to it. A pruned directory is yielded in place of its files."""
+        prefix = f"{folder}/" if folder else ""
+
+        def visit(directory: str, position: int) -> Iterator[str]:
+            end = self._skip(prefix + directory, position)
+            while position < end:
+                path = self._path(self._starts[position]).removeprefix(prefix)
+                slash = path.find("/", len(directory))
+                if slash < 0:
+                    yield path
+                    position += 1
+                    continue
+                child = path[:slash]
+                if prunes(child):
+                    yield child
+                else:
+                    yield from visit(f"{child}/", position)
+                position = self._skip(f"{prefix}{child}/", position)
+
+        return visit("", self._find(prefix) if prefix else 0)
+
     def ending_with(self, suffixes: Iterable[str]) -> Iterator[tuple[str, TreeEntry]]:
         """Yield the files with any of the suffixes, unordered, without decoding other entries."""
         for suffix in suffixes:
@@ -167,6 +189,10 @@ class TreeListing(Mapping[str, TreeEntry]):
         if not path.startswith(self._prefix):
             return len(self._starts)
         return bisect_left(self._starts, wanted, key=self._name)
+
+    def _skip(self, prefix: str, position: int) -> int:
+        """Return the position after the files with a prefix, which start at `position`."""
+        return bisect_left(self._starts, True, position, key=lambda start: not self._path(start).startswith(prefix))
 
     @cached_property
     def _index(self) -> dict[bytes, int]:

@@ -6,13 +6,14 @@ directory applies to its contents.
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 
 _GLOBSTAR = re.compile(r"\*\*/?(\*\*(/|\Z))*")
 """Collapses repeated `**`, which would be slow to match."""
 
+_SPECIAL = re.compile(r"[*?[\\]")
 _ESCAPED = frozenset(".+()|{}$")
 
 
@@ -22,9 +23,20 @@ class IgnoreFileInvalid(Exception):
 
 @dataclass(frozen=True)
 class _Rule:
+    pattern: str
     matches: re.Pattern[str]
+    """Matches a path if the pattern matches that path or one of its parent directories."""
     excepts: bool
     """Whether the pattern is negated with `!`."""
+
+    def may_match_inside(self, directory: str) -> bool:
+        """Return whether the pattern could match a path in a directory that it does not match itself."""
+        # A character class can match a slash.
+        has_fixed_depth = "**" not in self.pattern and "[" not in self.pattern
+        if has_fixed_depth and self.pattern.count("/") <= directory.count("/"):
+            return False
+        literal = _SPECIAL.split(self.pattern)[0]
+        return literal.startswith(f"{directory}/") or directory.startswith(literal)
 
 
 @dataclass(frozen=True)
@@ -35,12 +47,19 @@ class IgnoreRules:
 
     def ignores(self, path: str) -> bool:
         """Return whether a slash-separated path, relative to the context directory, is ignored."""
-        ignored = False
-        candidates = tuple(_with_parents(path))
-        for rule in self.rules:
-            if rule.excepts == ignored and any(rule.matches.match(candidate) for candidate in candidates):
-                ignored = not rule.excepts
-        return ignored
+        for rule in reversed(self.rules):
+            if rule.matches.match(path):
+                return not rule.excepts
+        return False
+
+    def prunes(self, directory: str) -> bool:
+        """Return whether a directory and all its contents are certain to be ignored, so that it need not be listed."""
+        for rule in reversed(self.rules):
+            if rule.matches.match(directory):
+                return not rule.excepts
+            if rule.excepts and rule.may_match_inside(directory):
+                return False
+        return False
 
 
 @lru_cache(maxsize=256)
@@ -67,19 +86,13 @@ def _parse_line(line: str) -> Iterable[_Rule]:
             raise ValueError("has a `!` without a pattern")
     if not pattern:
         return
-    yield _Rule(re.compile(_to_regex(_normalize(pattern))), excepts)
+    pattern = _normalize(pattern)
+    yield _Rule(pattern, re.compile(_to_regex(pattern)), excepts)
 
 
 def _normalize(pattern: str) -> str:
     normal = posixpath.normpath(re.sub("/+", "/", pattern))
     return normal[1:] if len(normal) > 1 and normal.startswith("/") else normal
-
-
-def _with_parents(path: str) -> Iterator[str]:
-    yield path
-    while "/" in path:
-        path = path.rpartition("/")[0]
-        yield path
 
 
 def _to_regex(pattern: str) -> str:
@@ -108,7 +121,7 @@ def _to_regex(pattern: str) -> str:
                 rest = rest[1:]
             case _:
                 regex += f"\\{character}" if character in _ESCAPED or character in "]^" else character
-    return rf"(?s:{regex})\Z"
+    return rf"(?s:{regex})(?:/|\Z)"
 
 
 def _parse_class(rest: str) -> tuple[str, str]:

@@ -139,9 +139,16 @@ class Content(Struct, frozen=True):
         """Return the submodules that could contain matches for a glob."""
         return tuple(sorted({path for pattern in self._patterns(glob) for path in self._reached(pattern)}))
 
-    def below(self, folder: str, ignores: Callable[[str], bool], submodules: bool = False) -> tuple[MatchedFile, ...]:
+    def below(
+        self,
+        folder: str,
+        ignores: Callable[[str], bool],
+        submodules: bool = False,
+        prunes: Callable[[str], bool] = lambda _: False,
+    ) -> tuple[MatchedFile, ...]:
         """Return the files under a literal directory, except those whose relative path is ignored.
 
+        `prunes` selects the ignored directories that need not be listed.
         Raises NYL-SOURCE-INPUT if the directory is missing or passes through a symlink. Submodules are as in `match`.
         """
         root = self.rooted(folder)
@@ -149,14 +156,14 @@ class Content(Struct, frozen=True):
         for submodule in self.entries.submodules:
             if f"{root}/".startswith(f"{submodule}/"):
                 return (self._matched(submodule, folder, submodules),)
-        paths = [path for path, _ in self.entries.under(root)]
-        if not paths or root in paths:
+        if not any(self.entries.under(root)):
             raise _input_error(
                 f"Directory {folder} was not found in {self.description}.",
                 "correct the path, or commit the directory",
             )
-        start = len(root) + 1 if root else 0
-        return tuple(self._matched(path, folder, submodules) for path in paths if not ignores(path[start:]))
+        prefix = f"{root}/" if root else ""
+        paths = self.entries.walk(root, prunes)
+        return tuple(self._matched(prefix + path, folder, submodules) for path in paths if not ignores(path))
 
     def first_file(self, paths: Iterable[str]) -> MatchedFile | None:
         """Return the first file that exists. Raises NYL-SOURCE-INPUT for a symlink or submodule."""

@@ -297,7 +297,8 @@ def _match(
     glob: str, files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> tuple[MatchedFile, ...]:
     if files.ignore:
-        return content.below(glob, _ignore_rules(tree, ignore_file).ignores, files.submodules)
+        rules = _ignore_rules(tree, ignore_file)
+        return content.below(glob, rules.ignores, files.submodules, rules.prunes)
     if files.follow_symlinks:
         return content.match_through_symlinks(glob, tree, files.submodules)
     return content.match(glob, submodules=files.submodules)

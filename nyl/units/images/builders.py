@@ -146,7 +146,7 @@ def stage(spec: ImageSpec, context: ExecutionContext) -> Staged:
             raise StagingFailed(f"directory {source.path} does not exist")
         rules = _read_rules(_locate(source, path, context) for path in ignore_files)
         copies.append(directory / str(number))
-        _copy_tree(original, copies[-1], rules.ignores, _committed_directories(source, context))
+        _copy_tree(original, copies[-1], rules.ignores, _committed_directories(source, context, rules))
     dockerfile = _stage_dockerfile(_locate(spec.context, spec.dockerfile_path, context), spec, directory)
     return Staged(copies[0], dict(zip(spec.contexts, copies[1:], strict=True)), dockerfile)
 
@@ -324,13 +324,12 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
     return IgnoreRules()
 
 
-def _committed_directories(source: SourceField, context: ExecutionContext) -> set[str]:
+def _committed_directories(source: SourceField, context: ExecutionContext, rules: IgnoreRules) -> set[str]:
     """Return a build context's directories. The checkout lacks those whose files are all ignored."""
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
         return set()
     parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
-    prefix = "".join(f"{part}/" for part in parts)
-    return _parents(path.removeprefix(prefix) for path, _ in context.listings[source.pointer].starting_with(prefix))
+    return _parents(context.listings[source.pointer].walk("/".join(parts), rules.prunes))
 
 
 def _parents(paths: Iterable[str]) -> set[str]:

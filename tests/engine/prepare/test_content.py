@@ -1,6 +1,7 @@
 """Which files a glob selects, and which it must not."""
 
 import re
+from itertools import product
 from typing import cast
 from unittest.mock import patch
 
@@ -14,6 +15,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.content import Content
 from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
+from nyl.units.ignoring import ignore_rules
 from tests.engine.builders import S
 
 FILE, PROGRAM, LINK, MODULE = "100644", "100755", "120000", "160000"
@@ -202,3 +204,29 @@ def test_a_leading_wildcard_is_matched_once_and_only_against_likely_paths(glob: 
     with patch.object(PathSpec, "match_file", autospec=True, side_effect=PathSpec.match_file) as match_file:
         assert matched(glob, where) == matched(glob, where)
     assert match_file.call_count <= 2
+
+
+DIRECTORIES = ["/".join(parts) for depth in (1, 2, 3) for parts in product(("a", "a.b", "a0"), repeat=depth)]
+NESTED = content("f", *(f"{directory}/f" for directory in DIRECTORIES))
+SEGMENTS = st.sampled_from(("a", "a.b", "f", "*", "**", "a*", "a**", "a?", "a[^x]f", "\\a"))
+PATTERNS = st.lists(SEGMENTS, min_size=1, max_size=3).map("/".join)
+
+
+@given(st.sampled_from(("", "*", "a")), st.lists(PATTERNS | PATTERNS.map("!{}".format), max_size=4))
+def test_pruning_directories_selects_the_same_files_as_matching_each(first: str, patterns: list[str]) -> None:
+    rules = ignore_rules("\n".join((first, *patterns)).encode())
+    for prefix in ("", "a/"):
+        paths = [path for path in NESTED.entries if path.startswith(prefix)]
+        expected = [path for path in paths if not rules.ignores(path.removeprefix(prefix))]
+        assert [file.path for file in NESTED.below(prefix, rules.ignores, prunes=rules.prunes)] == expected
+
+
+@pytest.mark.parametrize("text", ["a", "**/a", "*\n!a0/a", "**\n!a0/**", "**/*\n!a*.json", "!**/f\na"])
+def test_an_ignored_directory_is_not_listed(text: str) -> None:
+    paths = NESTED.entries.walk("", ignore_rules(text.encode()).prunes)
+    assert [path for path in paths if path.split("/")[0] == "a"] == ["a"]
+
+
+@pytest.mark.parametrize("exception", ["a/f", "*/f", "**/f", "a**f", "a[^x]f", "\\a/f", "?/f"])
+def test_an_exception_is_found_in_an_ignored_directory(exception: str) -> None:
+    assert "a/f" in NESTED.entries.walk("", ignore_rules(f"*\n!{exception}".encode()).prunes)
