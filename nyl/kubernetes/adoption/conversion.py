@@ -50,7 +50,7 @@ from nyl.kubernetes.catalog.applications import ApplicationNames, checked_name
 from nyl.kubernetes.declared.group_releases import source_files
 from nyl.kubernetes.declared.groups import OWN_FOLDER
 from nyl.kubernetes.declared.session import RenderSession
-from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindScope, ObjectIdentity
+from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KEEP_LIVE_SECRET, KindScope, ObjectIdentity
 from nyl.kubernetes.model.resources import ProjectManagement, ReleaseDocument
 from nyl.kubernetes.rendering.plan import plan_target
 
@@ -176,7 +176,7 @@ def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequen
         outcome.draft = Draft(application, "", reviews=list(metadata_reviews(application)))
         if outcome.secrets:
             problem = f"Values that look like secrets were replaced with {PLACEHOLDER}: {enumerated(outcome.secrets)}."
-            fix = "refer to a Secret in the cluster instead, or restore the values that are not secret"
+            fix = f"restore the values that are not secret, or refer to a Secret in the cluster; {KEEP_LIVE_SECRET}"
             outcome.draft.reviews.append(ReviewNote(problem, fix, True))
 
 

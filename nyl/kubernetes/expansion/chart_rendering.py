@@ -27,7 +27,7 @@ from nyl.core.structs import replace
 from nyl.kubernetes.expansion.capabilities import declare_fix, is_recorded, probe_action, reported_api
 from nyl.kubernetes.expansion.helm import Helm
 from nyl.kubernetes.expansion.local_charts import ChartContent, packed_subchart, unpacked
-from nyl.kubernetes.model.manifests import Manifest
+from nyl.kubernetes.model.manifests import KEEP_LIVE_SECRET, Manifest
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
 _HIGH_ENTROPY = (
@@ -409,8 +409,8 @@ def _unstable(call: ChartCall, templates: Iterable[str]) -> NylError:
         Code.CHART_UNSTABLE,
         f"{call.location}: {call.title}: the chart {call.reference} renders differently each time in "
         f"{', '.join(templates)}, because it uses random values, generated certificates or the current time.",
-        "set chart values that replace the generated data, such as an existing Secret or a password, or remove the "
-        "data with a HelmChart's `spec.patches`",
+        "leave out a generated Secret entirely, with a value such as `existingSecret` or with `$patch: delete` in "
+        f"`spec.patches`, and give other objects fixed values; {KEEP_LIVE_SECRET}",
         location=call.location,
     )
 

@@ -10,6 +10,7 @@ from nyl.kubernetes.expansion.chart_rendering import ValueFile
 from nyl.kubernetes.expansion.local_charts import FoundChart
 from nyl.kubernetes.expansion.references import ChartUse
 from nyl.kubernetes.expansion.tree_reader import TreeReader
+from nyl.kubernetes.model.manifests import KEEP_LIVE_SECRET
 from nyl.kubernetes.model.sops import is_sops_document
 from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.project.files.paths import local_path
@@ -51,7 +52,7 @@ def _reject_encrypted(data: bytes, name: str, use: ChartUse) -> None:
     if is_encrypted:
         message = f"{use.title}: the values file {name} is encrypted with SOPS, which nyl does not decrypt."
         fix = "configure the chart to use an existing Secret, and create that with a SealedSecret or an ExternalSecret"
-        raise NylError(Code.MANIFEST_INVALID, message, fix)
+        raise NylError(Code.MANIFEST_INVALID, message, f"{fix}; {KEEP_LIVE_SECRET}")
 
 
 def _missing_fix(written: str, chart: FoundChart, reader: TreeReader, location: Location) -> str:

@@ -20,6 +20,11 @@ from nyl.core.yaml.writer import write
 
 KindName = tuple[str, str]
 """API group ('' is the core one) and kind."""
+KEEP_LIVE_SECRET = (
+    "if Argo CD already deploys the Secret, first protect it with `kubectl -n NAMESPACE annotate --overwrite secret "
+    "NAME argocd.argoproj.io/sync-options=Prune=false argocd.argoproj.io/compare-options=IgnoreExtraneous`"
+)
+"""Ends every fix that takes a Secret out of a Release, because Argo CD would prune the live one."""
 _NAMESPACED: Mapping[str, str] = {
     "": "Binding ConfigMap Endpoints Event LimitRange PersistentVolumeClaim Pod PodTemplate ReplicationController "
     "ResourceQuota Secret Service ServiceAccount",

@@ -8,6 +8,7 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
+from nyl.kubernetes.model.manifests import KEEP_LIVE_SECRET
 
 _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,data:\S*\]")
 _MARKERS = (b"ENC[AES256_GCM,", base64.b64encode(b"ENC[AES256_GCM,"))
@@ -20,7 +21,8 @@ class SopsEncrypted(NylError):
         super().__init__(
             Code.MANIFEST_INVALID,
             f"{location}: {subject} is encrypted with SOPS. Neither nyl nor Argo CD decrypts it.",
-            "replace it with a SealedSecret, an ExternalSecret, or a SopsSecret for a SOPS operator in the cluster",
+            "replace it with a SealedSecret, an ExternalSecret, or a SopsSecret for a SOPS operator in the cluster; "
+            f"{KEEP_LIVE_SECRET}",
             location=location,
         )
 

@@ -23,6 +23,7 @@ from nyl.kubernetes.expansion.references import ExpandedRelease, ExpansionContex
 from nyl.kubernetes.model.layout import RenderedRelease, duplicate_object_error, file_facts, manifest_path
 from nyl.kubernetes.model.manifests import (
     BUILT_IN_SCOPES,
+    KEEP_LIVE_SECRET,
     KindName,
     KindScope,
     Manifest,
@@ -356,7 +357,7 @@ def _secret_warning(manifest: Manifest) -> Diagnostic:
         Code.TREE_SECRET,
         f"{location}: {_describe(manifest)} contains unencrypted data, "
         "visible to anyone who can read the published branch.",
-        "use an encrypted or external secret, such as a SealedSecret or an ExternalSecret",
+        f"use an encrypted or external secret, such as a SealedSecret or an ExternalSecret; {KEEP_LIVE_SECRET}",
         Severity.WARNING,
         location=location,
     )
