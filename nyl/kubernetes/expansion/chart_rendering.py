@@ -73,6 +73,7 @@ _PARTS = re.compile(r"^---\n(?=# Source: )", re.MULTILINE)
 _SOURCE = re.compile(r"# Source: (.*)")
 _MAX_PROBES = 10
 """Limits the renders that look for undeclared APIs."""
+_SKIP_SCHEMA = "--skip-schema-validation"
 _SHORT_VERSION = re.compile(r"v?\d+\.\d+")
 _ESCAPED = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
 
@@ -106,6 +107,11 @@ class ChartCall(Struct, frozen=True):
 class _Output(Struct, frozen=True):
     compressed: bytes
     undeclared_apis: list[str]
+    skips_schema: bool = False
+
+
+class _RemoteSchema(Exception):
+    """A values schema refers to a URL, which is the only reason for `helm template` to use the network."""
 
 
 class ChartRenderer:
@@ -126,18 +132,25 @@ class ChartRenderer:
         Differing repeat renders are appended to `variants`. Without that list, they raise NYL-CHART-UNSTABLE.
         """
         key = self._key(call)
-        if (cached := self._outputs.get(key)) is not None:
-            output = zlib.decompress(cached.compressed)
-            undeclared = cached.undeclared_apis
-        else:
-            undeclared = []
-            guarded = self._render_guarded(call, undeclared)
-            output = self._render_repeatedly(call, variants, undeclared) if guarded is None else guarded
+        output = self._outputs.get(key)
+        if output is None:
+            try:
+                output = self._render(call, variants)
+            except _RemoteSchema:
+                # A schema only validates the values, so the output is the same without it.
+                output = self._render(replace(call, options=(*call.options, _SKIP_SCHEMA)), variants)
             if not variants:
-                self._outputs.put(key, _Output(zlib.compress(output, 1), undeclared))
+                self._outputs.put(key, output)
         if warnings is not None:
-            warnings.extend(_capability_warnings(call, undeclared))
-        return output
+            warnings.extend(_warnings(call, output))
+        return zlib.decompress(output.compressed)
+
+    def _render(self, call: ChartCall, variants: list[bytes] | None) -> _Output:
+        undeclared: list[str] = []
+        output = self._render_guarded(call, undeclared)
+        if output is None:
+            output = self._render_repeatedly(call, variants, undeclared)
+        return _Output(zlib.compress(output, 1), undeclared, skips_schema=_SKIP_SCHEMA in call.options)
 
     def _render_guarded(self, call: ChartCall, undeclared: list[str]) -> bytes | None:
         """Return the output if one render shows that it is deterministic."""
@@ -189,6 +202,8 @@ class ChartRenderer:
         result = self._helm.offline(_arguments(call, folder, paths))
         if not result.failure:
             return result.stdout
+        if result.needs_network and _SKIP_SCHEMA not in call.options:
+            raise _RemoteSchema
         reason = result.failure.replace(str(folder), call.reference)
         for path, file in zip(paths, files, strict=True):
             reason = reason.replace(str(path), file.name)
@@ -359,16 +374,20 @@ def _probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
     return content if files == content.files else ChartContent(files)
 
 
-def _capability_warnings(call: ChartCall, undeclared: Sequence[str]) -> Iterator[Diagnostic]:
-    def warning(problem: str, field: str) -> Diagnostic:
+def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
+    def warning(problem: str, fix: str) -> Diagnostic:
         message = f"{call.location}: {call.title}: the chart {call.reference} {problem}."
-        fix = declare_fix(call.cluster, field)
         return Diagnostic(Code.MANIFEST_WARNING, message, fix, Severity.WARNING, location=call.location)
 
-    if undeclared:
-        yield warning(f"is rendered as if the cluster had no {', '.join(undeclared)}", "apiVersions")
+    if output.skips_schema:
+        problem = "is rendered without validating its values, because a values.schema.json in it refers to a URL"
+        yield warning(problem, "to validate them, run `helm template` with the same values")
+    if output.undeclared_apis:
+        problem = f"is rendered as if the cluster had no {', '.join(output.undeclared_apis)}"
+        yield warning(problem, declare_fix(call.cluster, "apiVersions"))
     if call.cluster and not call.kube_version and any(".KubeVersion" in text for text in _template_texts(call.content)):
-        yield warning("reads the Kubernetes version, and gets Helm's default instead of the cluster's", "kubeVersion")
+        problem = "reads the Kubernetes version, and gets Helm's default instead of the cluster's"
+        yield warning(problem, declare_fix(call.cluster, "kubeVersion"))
 
 
 def _data_may_vary(path: str, data: bytes) -> bool:

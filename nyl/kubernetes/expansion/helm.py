@@ -27,7 +27,7 @@ from nyl.kubernetes.model.yaml_reading import read_manifests
 
 _TIMEOUT = 300.0
 _MAX_STDERR = 64 * 1024
-_UNREACHABLE_PROXY = "http://127.0.0.1:9"
+_UNREACHABLE_PROXY = "127.0.0.1:9"
 """An unreachable proxy keeps templating offline, even if a chart's schema has remote references."""
 _GO_GC = {"GOGC": "400"}
 """Helm is short-lived and otherwise spends a fifth of its time in garbage collection."""
@@ -39,6 +39,11 @@ class HelmAnswer(Struct, frozen=True):
 
     stdout: bytes
     failure: str
+
+    @property
+    def needs_network(self) -> bool:
+        """Whether an offline run failed because it tried to download something."""
+        return f"proxyconnect tcp: dial tcp {_UNREACHABLE_PROXY}:" in self.failure
 
 
 class Program:
@@ -64,7 +69,8 @@ class Program:
     def offline(self, arguments: Sequence[str], directory: Path | None = None) -> HelmAnswer:
         """Run without the user's configuration or network access, in `directory` if given."""
         home = str(self._scratch / "home")
-        proxies = dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"), _UNREACHABLE_PROXY)
+        proxy = f"http://{_UNREACHABLE_PROXY}"
+        proxies = dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"), proxy)
         return self._run(
             arguments,
             {

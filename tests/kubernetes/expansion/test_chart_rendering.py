@@ -220,3 +220,33 @@ def test_random_values_passed_to_tpl_are_rejected(tmp_path: Path, source: str) -
         files["files/id" if "Files" in source else "values.yaml"] = "id: '{{ uuidv4 }}'"
     with pytest.raises(NylError, match="NYL-CHART-UNSTABLE"):
         expand(tmp_path, below("charts/web", files), helm_chart("web"))
+
+
+# Schemas that refer to a URL.
+
+
+REMOTE_SCHEMA = {"values.schema.json": '{"properties": {"port": {"$ref": "https://schemas.invalid/port.json"}}}'}
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("version", HELM_VERSIONS)
+@pytest.mark.parametrize("owner", ["charts/web", "charts/web/charts/part"])
+def test_a_remote_schema_is_skipped_with_a_warning_that_is_cached(tmp_path: Path, owner: str, version: str) -> None:
+    files = below("charts/web", chart("a")) | below("charts/web/charts/part", chart("b", "part"))
+    files |= below(owner, REMOTE_SCHEMA)
+
+    cold = expand(tmp_path, files, helm_chart("web"), helm_version=version)
+
+    assert sorted(manifest.value["data"]["text"] for manifest in cold.manifests) == ["a", "b"]
+    [warning] = cold.warnings
+    assert "without validating its values" in warning.message
+    with patch.object(Helm, "offline", side_effect=AssertionError):
+        assert expand(tmp_path, files, helm_chart("web"), helm_version=version) == cold
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(("text", "code"), [("{{ uuidv4 }}", "UNSTABLE"), ('{{ fail "no" }}', "FAILED")])
+def test_a_remote_schema_hides_no_other_error(tmp_path: Path, text: str, code: str) -> None:
+    with pytest.raises(NylError, match=f"NYL-CHART-{code}") as caught:
+        expand(tmp_path, below("charts/web", chart(text) | REMOTE_SCHEMA), helm_chart("web"))
+    assert "web/templates/config.yaml" in caught.value.diagnostic.message

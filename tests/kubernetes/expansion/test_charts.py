@@ -121,12 +121,6 @@ def test_values_that_a_chart_rejects_are_reported_in_its_words(tmp_path: Path) -
     assert "HelmChart web" in message
 
 
-def test_a_schema_that_refers_to_the_network_never_reaches_it(tmp_path: Path) -> None:
-    schema = '{"$ref": "https://127.0.0.1:9/schema.json"}'
-    files = below("charts/web", {**chart_files("web"), "values.schema.json": schema})
-    assert reported(tmp_path, files, helm_chart("web"))[0] == "NYL-CHART-FAILED"
-
-
 @pytest.mark.parametrize("commits", [True, False])
 def test_charts_are_read_only_from_git_visible_files(tmp_path: Path, commits: bool) -> None:
     root = tmp_path / "project"
