@@ -11,6 +11,7 @@ from nyl.project.resources import PromotionPath, ValueSelector
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit, Receipt
 from nyl.state.model.promotions import PromotedValue, ValueProducer
+from nyl.units.images.artifacts import without_earlier_tags
 
 
 class _SelectorError(Exception):
@@ -81,5 +82,5 @@ def _document(selector: ValueSelector, state: SettledState, desired: DesiredUnit
     if selector.artifact is not None:
         if selector.artifact not in receipt.artifacts:
             raise _SelectorError(f"unit {selector.unit} has no artifact {selector.artifact}")
-        return f"artifact {selector.artifact}", state.artifact(selector.unit, selector.artifact)
+        return f"artifact {selector.artifact}", without_earlier_tags(state.artifact(selector.unit, selector.artifact))
     return "the resolved spec", desired.resolved_spec

@@ -40,6 +40,7 @@ from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.state.model.snapshot import former_names
+from nyl.units.images.artifacts import without_earlier_tags
 
 ArtifactReader = Callable[[str, str], Any]
 """Reads an artifact by unit and artifact name."""
@@ -86,7 +87,7 @@ class ProducerReceipt(Struct, frozen=True):
         if artifact not in self.receipt.artifacts:
             raise _unresolved(reference, f"the receipt of {unit} has no such artifact")
         try:
-            return get(self.artifact(unit, artifact), reference.artifact_pointer)
+            return get(without_earlier_tags(self.artifact(unit, artifact)), reference.artifact_pointer)
         except (KeyError, ValueError):  # a pointer from the command line may be invalid
             raise _unresolved(reference, "the artifact has no value at that pointer") from None
 

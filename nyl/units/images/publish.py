@@ -19,6 +19,7 @@ from nyl.core.structs import replace
 from nyl.units.context import UnitContext, show_progress
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.ignoring import IgnoreFileInvalid
+from nyl.units.images.artifacts import API_VERSION, KIND, recorded_tags, with_earlier_tags
 from nyl.units.images.builders import (
     Buildah,
     Builder,
@@ -44,8 +45,6 @@ from nyl.units.outcomes import Failed, FailureCategory, Outcome, Succeeded, Unce
 from nyl.units.stopping import StopRequest
 
 ARTIFACT = "image"
-_API_VERSION = "artifacts.gitops.nyl/v1"
-_KIND = "ContainerImage"
 _BUILDERS: Mapping[str, type[Builder]] = {BUILDAH: Buildah, BUILDX: Buildx}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
@@ -94,7 +93,7 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
             started = True
             return _publish(unit, spec, context, access, stored)
     except _TagConflict as error:
-        return Failed(FailureCategory.EXECUTION, False, str(error))
+        return Failed(FailureCategory.EXECUTION, True, str(error))
     except _Interrupted as error:
         return Uncertain(str(error))
     except (CredentialsUnfit, RegistryError) as error:
@@ -216,17 +215,23 @@ def _publish(
     _set_key_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
     own_digests = {image.digest for image in (existing, stored.shared) if image}
     own_digests.update(_receipt_digests(context.receipt)[:1])
+    # Check all tags first. A failure records no tags, so one that it had set would conflict in the next commit.
+    outdated = [
+        each
+        for each in spec.tags
+        if each not in skipped and _needs_update(each, manifest, own_digests, spec, context.receipt, registry)
+    ]
     with context.stopping() as stop:
-        for extra_tag in spec.tags:
-            if extra_tag not in skipped:
-                _set_tag(extra_tag, manifest, own_digests, unit, context.receipt, registry, stop)
+        for extra_tag in outdated:
+            _set_tag(extra_tag, manifest, unit, registry, stop)
     if skipped:
         context.warn(
             f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
             f"{', '.join(skipped)}.",
             "no action is needed; to tag a preview's image, use `{{ environment.metadata.name }}` in `spec.tags`",
         )
-    return Succeeded(artifacts={ARTIFACT: artifact}, versions=pushed.versions)
+    previous = context.receipt.artifacts.get(ARTIFACT, {})
+    return Succeeded(artifacts={ARTIFACT: with_earlier_tags(artifact, previous)}, versions=pushed.versions)
 
 
 def _skipped_tags(spec: ImageSpec, context: ExecutionContext) -> tuple[str, ...]:
@@ -409,26 +414,24 @@ def _diagnose(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncer
     return failure
 
 
-def _set_tag(
-    tag: str,
-    manifest: ImageManifest,
-    own_digests: set[str],
-    unit: ResolvedUnit,
-    receipt: ReceiptFacts,
-    registry: Registry,
-    stop: StopRequest,
-) -> None:
-    spec = image_spec(unit.spec)
+def _needs_update(
+    tag: str, manifest: ImageManifest, own_digests: set[str], spec: ImageSpec, receipt: ReceiptFacts, registry: Registry
+) -> bool:
+    """Return whether a tag does not point to the image yet. Raises _TagConflict if it may not be moved."""
     current = registry.manifest(tag)
     target = current.digest if current else None
     match tag_action(manifest.digest, target, own_digests, move=spec.move_tags):
         case TagAction.KEEP:
-            return
+            return False
         case TagAction.REFUSE if target and not _was_moved_by_nyl(tag, target, receipt, registry):
             raise _TagConflict(
                 f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
                 "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
             )
+    return True
+
+
+def _set_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registry: Registry, stop: StopRequest) -> None:
     if stop.requested:
         reason = (
             f"the unit timed out after {format_duration(unit.timeout)}" if stop.timed_out else "the run was cancelled"
@@ -438,15 +441,14 @@ def _set_tag(
         registry.set_tag(tag, manifest)
     except TagRefused as error:
         raise _TagConflict(
-            f"the registry rejected setting tag {tag} of {spec.repository} to {manifest.digest}: {error}; use unique "
-            "tags in `spec.tags`, or allow mutable tags in the registry"
+            f"the registry rejected setting tag {tag} of {registry.repository.name} to {manifest.digest}: {error}; "
+            "use unique tags in `spec.tags`, or allow mutable tags in the registry"
         ) from None
 
 
 def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
     """Return whether a tag that the unit set points to an image that nyl built, as after another environment's run."""
-    artifact = receipt.artifacts.get(ARTIFACT, {})
-    if artifact.get("repository") != registry.repository.name or tag not in artifact.get("tags", ()):
+    if tag not in recorded_tags(receipt.artifacts.get(ARTIFACT, {}), registry.repository.name):
         return False
     return registry.manifest(digest_tag(target)) is not None
 
@@ -458,8 +460,8 @@ def _artifact(
     # Consumers select a tag by its position, so a skipped one is replaced with a tag that points to this image.
     tags = [digest_tag(manifest.digest) if each in skipped else each for each in spec.tags]
     return {
-        "apiVersion": _API_VERSION,
-        "kind": _KIND,
+        "apiVersion": API_VERSION,
+        "kind": KIND,
         "repository": spec.repository,
         "digest": manifest.digest,
         "reference": f"{spec.repository}@{manifest.digest}",

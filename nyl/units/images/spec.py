@@ -97,8 +97,8 @@ SCHEMA: Mapping[str, Any] = {
         "moveTags": {
             "type": "boolean",
             "description": "Whether to move a tag regardless of the image that it points to. Otherwise, the unit moves "
-            "a tag from its own image, or from another image that nyl built if the unit's last artifact lists the tag. "
-            "Any other existing tag fails the unit. Default: false.",
+            "a tag from its own image, or from another image that nyl built if the unit has set that tag before in "
+            "this environment. Any other existing tag fails the unit. Default: false.",
         },
         "builder": {
             "description": "Settings for the image builder.",

@@ -196,7 +196,7 @@ def test_an_immutable_tag_that_names_another_image_is_not_moved(front: RegistryF
     first = pushed(image, front, "one", tags=["v1"])
     pushes(image, front.behind.put(image.name, "two"))
     failed = image.failed(receipt(first), tags=["v1"], **BUILDX)
-    assert not failed.retryable
+    assert failed.retryable
     assert "rejected setting tag v1" in failed.message
     assert "returned HTTP 412" in failed.message
     assert front.behind.digest(image.name, "v1") == first["digest"]
@@ -223,7 +223,7 @@ def test_another_writers_tag_stays_unless_it_may_be_moved(front: RegistryFront, 
     front.behind.retag(image.name, "latest", theirs)
     pushes(image, front.behind.put(image.name, "ours"))
     failed = image.failed(tags=["latest"], **BUILDX)
-    assert not failed.retryable
+    assert failed.retryable
     assert theirs in failed.message
     assert "moveTags: true" in failed.message
     assert front.behind.digest(image.name, "latest") == theirs
@@ -242,6 +242,42 @@ def test_a_shared_tag_moves_if_the_unit_had_it_and_nyl_built_its_image(front: Re
     assert front.behind.digest(image.name, "latest") == rollback["digest"]
     front.behind.retag(image.name, "latest", front.behind.put(image.name, "another tool's"))
     assert "was not moved" in image.failed(receipt(rollback), tags=["latest"], **BUILDX).message
+
+
+def test_a_rollback_takes_its_version_tag_back_from_a_later_build(front: RegistryFront, image_at: At) -> None:
+    image = image_at(front.host)
+    first = pushed(image, front, "2.0", tags=["2.0"])
+    pushed(image, front, "a later 2.0 in dev", receipt(first), tags=["2.0"])
+    prod = pushed(image, front, "2.1", receipt(first), tags=["2.1"])
+    pushed(image, front, "2.0", receipt(prod), tags=["2.0"])
+    assert front.behind.digest(image.name, "2.0") == first["digest"]
+
+
+def test_an_earlier_tag_that_another_tool_has_moved_is_a_conflict(front: RegistryFront, image_at: At) -> None:
+    image = image_at(front.host)
+    first = pushed(image, front, "1.0", tags=["1.0"])
+    second = pushed(image, front, "1.1", receipt(first), tags=["1.1"])
+    front.behind.retag(image.name, "1.0", front.behind.put(image.name, "another tool's"))
+    assert "was not moved" in image.failed(receipt(second), tags=["1.0"], **BUILDX).message
+
+
+def test_environments_with_different_arguments_conflict_over_a_new_tag(front: RegistryFront, image_at: At) -> None:
+    image = image_at(front.host)
+    both = receipt(pushed(image, front, "1.0", tags=["1.0"]))
+    staging = pushed(image, front, "staging", both, tags=["1.1"], buildArgs={"STAGE": "staging"})
+    pushes(image, front.behind.put(image.name, "prod"))
+    assert "was not moved" in image.failed(both, tags=["1.1"], buildArgs={"STAGE": "prod"}, **BUILDX).message
+    assert front.behind.digest(image.name, "1.1") == staging["digest"]
+
+
+def test_a_version_that_only_another_environment_released_is_kept(front: RegistryFront, image_at: At) -> None:
+    image = image_at(front.host)
+    both = receipt(pushed(image, front, "1.0.0", tags=["1.0.0"]))
+    prod = pushed(image, front, "hotfix", both, tags=["1.0.1"])
+    staging = pushed(image, front, "candidate", both, tags=["1.0.1-rc"])
+    pushes(image, front.behind.put(image.name, "release"))
+    assert "was not moved" in image.failed(receipt(staging), tags=["1.0.1"], **BUILDX).message
+    assert front.behind.digest(image.name, "1.0.1") == prod["digest"]
 
 
 def test_tags_are_set_in_their_order(front: RegistryFront, image_at: At) -> None:
