@@ -28,6 +28,8 @@ from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.workflow_approvals import WaitingUnit
 from nyl.report.terminal_layout import rollbacks_text, terminal_chunks, terminal_overview
 from nyl.report.text import overview_text, report_text
+from tests.report.builders import reconciled, warning
+from tests.support.gfm import without_a_click
 
 GOOD = Deployment("1" * 40, Instant(0))
 PROMOTE = command("promote", path="release", revision="1" * 12, reason="rollback")
@@ -63,6 +65,16 @@ def test_the_risk_and_the_plan_precede_the_commands_and_a_revert_follows_them() 
         assert max(text.index("delete resources"), text.index(plan.line)) < text.index(reconcile.line)
         assert text.index(reconcile.line) < text.index("or a revert")
     assert "a revert" not in "".join(terminal_chunks(status(PROMOTED)))
+
+
+@pytest.mark.parametrize("incident", [PROMOTED, None])
+@pytest.mark.parametrize("severity", [Severity.ERROR, Severity.WARNING])
+def test_the_cause_of_a_failed_rollout_needs_no_click(incident: Incident | None, severity: Severity) -> None:
+    failed = Diagnostic(Code.ATTESTATION_FAILED, "attestation healthy failed", "roll back", severity)
+    cause = warning(Code.UNIT_OUTPUT, "Deployment web cannot pull its image")
+    report = reconciled(diagnostics=(cause, failed), incident=incident)
+    assert cause.message in without_a_click(markdown_text(report, MarkdownContext()))
+    assert cause.message not in without_a_click(markdown_text(reconciled(diagnostics=(cause,)), MarkdownContext()))
 
 
 def test_a_pending_rotation_is_the_first_advice() -> None:

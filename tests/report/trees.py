@@ -5,6 +5,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.engine.model.results import Report, ReportKind
 from nyl.kubernetes.model.differences import file_difference
+from nyl.units.outcomes import SectionKind
 
 SOURCE = "5" * 40
 _FACTS = {"target": "dev", "cluster": "shared", "source": SOURCE, "releases": 2, "files": 9}
@@ -34,7 +35,7 @@ def compared(files: dict[str, tuple[str | None, str | None]], **details: Any) ->
     ]
     reported = {"against": "published", "base": "6" * 40, "edited": [], "unchanged": 7}
     report = _report("diff-tree", {**reported, "differences": differences, **details})
-    return replace(report, redacted_diffs={each.path: each.diff for each in found})
+    return replace(report, redacted_diffs=tuple((SectionKind.OBJECT, each.diff) for each in found))
 
 
 def _report(operation: str, details: dict[str, Any]) -> Report:

@@ -43,6 +43,11 @@ def page(markdown: str) -> Page:
     return reader.page
 
 
+def without_a_click(markdown: str) -> str:
+    """Return the text outside of collapsed blocks."""
+    return re.sub(r"(?s)<details>.*?</details>", "", markdown)
+
+
 @cache
 def _renderer() -> MarkdownIt:
     return MarkdownIt("gfm-like", {"html": True, "linkify": True})

@@ -13,7 +13,7 @@ from nyl.core.sentences import CommandLine, Phrase
 from nyl.core.system import SpooledText
 from nyl.engine.model.references import UnitGraph
 from nyl.engine.model.stops import Cause, ProducerWait, Stop
-from nyl.units.outcomes import PlanSection, ResourceChange, ResourceValues
+from nyl.units.outcomes import PlanSection, ResourceChange, ResourceValues, SectionKind
 
 if TYPE_CHECKING:
     from nyl.engine.model.activity import Activity, PreviewReport
@@ -562,7 +562,7 @@ class Report(Struct, frozen=True):
     """ValidateReport: the DeploymentTargets that were checked."""
     unit_count: int = 0
     """ValidateReport: the number of unit declarations that the checked environments select."""
-    redacted_diffs: Mapping[str, str] = {}
+    redacted_diffs: tuple[tuple[SectionKind, str], ...] = ()
     """diff-tree: each file's diff without Secret data. Computed only for Markdown, which shows no other diff."""
     facts: Facts | None = None
     """Read only for a terminal or the HTML page."""

@@ -52,7 +52,7 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.kubernetes.rendering.compiler import compile_target
 from nyl.kubernetes.rendering.plan import plan_target
 from nyl.kubernetes.sources.includes import source_changes
-from nyl.units.publication.manifest_changes import redacted_diff
+from nyl.units.publication.manifest_changes import classified_diffs
 
 RENDER = "render-tree"
 DIFF = "diff-tree"
@@ -420,7 +420,7 @@ def _with_redacted_diffs(
 ) -> Report:
     if not request.redacts:
         return report
-    diffs = {path: redacted_diff(path, old.get(path), new.get(path)) for path in old.keys() | new.keys()}
+    diffs = tuple((diff.section, diff.text) for diff in classified_diffs(old, new))
     return replace(report, redacted_diffs=diffs)
 
 

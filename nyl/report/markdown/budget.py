@@ -60,6 +60,8 @@ class Part(Enum):
     UNCHANGED = "the names of {}", "unchanged unit"
     FILES = "the names of {}", "file"
     DIFFS = "the diffs of {}", "file"
+    SHORTENED_FILES = "part of {}", "file list"
+    SHORTENED_DIFFS = "part of the diffs", "diff"
     ORIGIN = "the source of {}", "environment"
     PICTURE = "{}", "diagram"
     COMMITS = "{}", "commit list"
@@ -91,6 +93,10 @@ class Block(Struct, frozen=True, dict=True):
     """Renders as much of `full` as fits in a number of bytes, or ''."""
     shortens_well: bool = False
     """Whether the excerpt keeps the essentials. Such a block leaves space to the others, but is not displaced."""
+    essentials: int = 0
+    """The bytes that such a block needs for them."""
+    shortened_as: Part = Part.SHORTENED
+    """What the notice says that an excerpt omits."""
 
     @classmethod
     def title(cls, rank: Rank, text: str, names: Part) -> "Block":
@@ -204,7 +210,8 @@ def fit(blocks: Sequence[Block], limit: int) -> Fitted:
     rigid = [index for index in order if not blocks[index].is_flexible]
     page.add_full([index for index in rigid if blocks[index].rank < Rank.LEAVING_DETAILS])
     # Otherwise many short plans could leave no room for an excerpt of a long one.
-    reserved = min(len(flexible) * _SMALLEST_EXCERPT, page.room // 2)
+    needed = sum(_SMALLEST_EXCERPT + blocks[index].essentials for index in flexible)
+    reserved = min(needed, page.room // 2)
     page.add_full([index for index in rigid if blocks[index].rank >= Rank.LEAVING_DETAILS], reserved)
     too_long = [index for index in rigid if blocks[index].excerpt and not page.has_full(index)]
     page.share_rest([*flexible, *too_long])
@@ -259,7 +266,7 @@ class _Page:
         left_out: Counter[Part] = Counter()
         for index, block in enumerate(self._blocks):
             if index in self._excerpts:
-                left_out[Part.SHORTENED] += 1
+                left_out[block.shortened_as] += 1
             elif index not in self._full:
                 left_out[block.tells] += block.times
                 left_out[block.names] += self._omitted_items[index]

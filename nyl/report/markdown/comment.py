@@ -321,7 +321,7 @@ def _section(
     elif not _action_explains_approvals(kind, context):
         yield approval_hint(group, approve_url(context), is_pull_request=bool(context.head))
     yield from detail_blocks(*remaining, base_branch=_planned_base(report, context))
-    yield warning_block(diagnostics)
+    yield warning_block(diagnostics, related=shared_diagnostics(group))
 
 
 def _action_explains_approvals(kind: ReportKind, context: MarkdownContext) -> bool:

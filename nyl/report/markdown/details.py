@@ -4,7 +4,6 @@ import re
 import shlex
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any
 
 from msgspec import Struct
 
@@ -37,6 +36,7 @@ from nyl.report.markdown.variants import largest_fitting, new_inputs, planned_va
 from nyl.report.markdown.workflow_approvals import workflow_name
 from nyl.report.reasons import has_policy_result, policy_sentences
 from nyl.report.text import FOLLOW_ON_CHANGES
+from nyl.units.outcomes import SectionKind
 
 _FRAME = 90
 """A collapsed block's overhead in bytes."""
@@ -50,7 +50,6 @@ _SIGNS = {"+": "+", "-": "-", "~": "!"}
 """The markers that GitHub highlights in a diff block."""
 _MAX_OPEN_ROWS = 20
 _KINDS = ("removed", "changed", "added")
-_Difference = Mapping[str, Any]
 
 
 class _Part(Struct, frozen=True):
@@ -130,6 +129,7 @@ def detail_blocks(outcome: Outcome, *others: Outcome, base_branch: str = "") -> 
         details = _Details(shared, shared.unit.unit in opened, _plan_command(sections, base_branch))
         is_leaving = position < len(leaving)
         is_urgent = details.is_open or is_leaving or shared.unit.destructions
+        plan = _sectioned(shared.unit)
         block = Block(
             Rank.LEAVING_DETAILS if is_urgent else Rank.DETAILS,
             details.render,
@@ -137,7 +137,8 @@ def detail_blocks(outcome: Outcome, *others: Outcome, base_branch: str = "") -> 
             at_least=_bytes_at_least(shared.unit),
             displays=details.displayed,
             excerpt=details.excerpt,
-            shortens_well=_sectioned(shared.unit) is not None,
+            shortens_well=plan is not None,
+            essentials=len(plan.summary) + len(plan.other_files) + plan.images_length if plan else 0,
         )
         blocks.append(block)
     return blocks
@@ -224,9 +225,7 @@ def tree_blocks(report: Report) -> Iterator[Block | None]:
     yield _edited_block(report.details.get("edited", ()))
     for kind in _KINDS:
         yield _files_block(kind, files[kind])
-    for difference in report.details.get("differences", ()):
-        if diff := report.redacted_diffs.get(difference["path"]):
-            yield _diff_block(difference, diff)
+    yield _diffs_block(report)
 
 
 def _affected_units(outcome: Outcome) -> tuple[UnitReport, ...]:
@@ -553,14 +552,51 @@ def _files_block(kind: str, paths: Sequence[str]) -> Block | None:
     if not paths:
         return None
 
-    def render() -> str:
-        return folded(f"{counted(len(paths), 'file')} {kind}", "\n".join(f"- {code(path)}" for path in paths))
+    title = f"{counted(len(paths), 'file')} {kind}"
+    items = "\n".join(f"- {code(path)}" for path in paths)
 
-    at_least = sum(len(path) + len("- ``") for path in paths)
-    return Block(Rank.DETAILS, render, Part.FILES, len(paths), at_least=at_least)
+    def render_shortened(most: int) -> str:
+        return folded(title + _SHORTENED, fence(shortened("\n".join(paths), most)))
+
+    return Block(
+        Rank.DETAILS,
+        partial(folded, title, items),
+        Part.FILES,
+        len(paths),
+        at_least=len(items),
+        excerpt=partial(largest_fitting, render_shortened),
+        shortened_as=Part.SHORTENED_FILES,
+    )
 
 
-def _diff_block(difference: _Difference, diff: str) -> Block:
-    size = f"+{difference['linesAdded']} -{difference['linesRemoved']}"
-    summary = f"{html_code(difference['path'])}: {difference['change']}, {size}"
-    return Block(Rank.WARNINGS, lambda: folded(summary, fence(diff, "diff")), Part.DIFFS, at_least=_FRAME + len(diff))
+def _diffs_block(report: Report) -> Block | None:
+    if not report.redacted_diffs:
+        return None
+    parts = [(kind, f"{diff}\n") for kind, diff in report.redacted_diffs]
+    if minor := sum(kind is SectionKind.MINOR for kind, _ in parts):
+        summary = f"In {counted(minor, 'file')}, only the chart's version labels, comments or formatting change.\n\n"
+        parts.append((SectionKind.SUMMARY, summary))
+    plan = SectionedPlan.of(parts)
+
+    def render(most: int | None = None) -> str:
+        title = "Diffs" if most is None else f"Diffs{_SHORTENED}"
+        return folded(title, _sectioned_text({report.details["target"]: plan}, _diff_command(report), most))
+
+    return Block(
+        Rank.DETAILS,
+        render,
+        Part.DIFFS,
+        len(report.redacted_diffs),
+        at_least=_FRAME + len(plan.text()),
+        excerpt=partial(largest_fitting, render),
+        shortens_well=True,
+        essentials=plan.images_length,
+        shortened_as=Part.SHORTENED_DIFFS,
+    )
+
+
+def _diff_command(report: Report) -> str:
+    words = ["nyl", "diff-tree", "--target", report.details["target"]]
+    if report.details["against"] == "source":
+        words += ["--against", "source", "--source-ref", report.details["base"]]
+    return shlex.join(words)

@@ -1,12 +1,18 @@
-"""Show a plan that consists of a summary and diffs, such as a KubernetesPublication's, in limited space.
+"""Show the manifest diffs of `nyl plan` and `nyl diff-tree` in limited space.
 
-The diffs are shortened one by one, so that a large one does not displace the others.
+The space goes first to the summary and the changed images, then to the names of the files, and then to the diffs of
+workloads, other objects and definitions. Diffs are shortened one by one, so that a large one displaces no others.
+
+Paths and images are read from the unified diffs, because those are masked, and a saved plan has nothing else.
 """
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
+from itertools import groupby
 
 from msgspec import Struct
 
+from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.report.markdown.variants import shortened
 from nyl.units.outcomes import PlanSection, SectionKind
@@ -15,16 +21,44 @@ _USUAL_DIFF = 4_000
 """In characters. Each object's diff gets this much before the diffs of definitions get any."""
 _SHORTEST_DIFF = 1_500
 """In characters. A shorter excerpt would show little more than the object's name and labels."""
+_LONG_WORKLOAD = 12_000
+"""In characters. Beyond this, a workload's diff gets no more than the other diffs."""
+_LONG_LINE = re.compile(r"^(.{200}).{200,}", re.MULTILINE)
+"""Such as a dashboard's JSON. A shortened plan shows only its start."""
+_HEADER = re.compile(r"--- (?:a/(?P<old>.*)|/dev/null)\n\+\+\+ (?:b/(?P<new>.*)|/dev/null)\n")
+_WORKLOAD_FOLDER = re.compile(r"/(?:\w+\.apps|\w+\.batch|pod|rollout\.argoproj\.io)/")
+_IMAGE_FIELD = re.compile(r"^[-+][- ]*(?:image|imageName|\w+Image): ", re.MULTILINE)
+_IMAGE_REFERENCE = re.compile(r"[-+].*\w/[\w.-]+[:@]\w")
+"""Operators take the images that they start as arguments or environment variables."""
 
 
 class SectionedPlan(Struct, frozen=True):
     """The parts of a plan that Markdown shows. Each one ends with a newline."""
 
     summary: str
+    workloads: tuple[str, ...]
     objects: tuple[str, ...]
     definitions: tuple[str, ...]
     has_minor_diffs: bool
     """Whether the plan has further diffs, which the summary counts."""
+    other_files: str = ""
+    """Lists the files that the summary only counts."""
+
+    @classmethod
+    def of(cls, parts: Sequence[tuple[SectionKind, str]]) -> "SectionedPlan":
+        """Sort the texts of a plan's sections by importance."""
+        texts: dict[SectionKind, list[str]] = {kind: [] for kind in SectionKind}
+        for kind, text in parts:
+            texts[kind].append(text)
+        workloads = [diff for diff in texts[SectionKind.OBJECT] if _is_workload(diff)]
+        workloads.sort(key=lambda diff: not _IMAGE_FIELD.search(diff))
+        return cls(
+            summary="".join(texts[SectionKind.SUMMARY]),
+            workloads=tuple(workloads),
+            objects=tuple(diff for diff in texts[SectionKind.OBJECT] if not _is_workload(diff)),
+            definitions=tuple(texts[SectionKind.DEFINITION]),
+            has_minor_diffs=bool(texts[SectionKind.MINOR]),
+        )
 
     @classmethod
     def split(cls, text: str, sections: Sequence[PlanSection]) -> "SectionedPlan | None":
@@ -33,34 +67,125 @@ class SectionedPlan(Struct, frozen=True):
         if not sections or text.count("\n") != sum(section.lines for section in sections):
             return None
         lines = text.split("\n")
-        texts: dict[SectionKind, list[str]] = {kind: [] for kind in SectionKind}
+        parts = []
         start = 0
         for section in sections:
             end = start + section.lines
-            texts[section.kind].append("\n".join(lines[start:end]) + "\n")
+            parts.append((section.kind, "\n".join(lines[start:end]) + "\n"))
             start = end
-        return cls(
-            summary="".join(texts[SectionKind.SUMMARY]),
-            objects=tuple(texts[SectionKind.OBJECT]),
-            definitions=tuple(texts[SectionKind.DEFINITION]),
-            has_minor_diffs=bool(texts[SectionKind.MINOR]),
-        )
+        plan = cls.of(parts)
+        diffs = [part for kind, part in parts if kind is not SectionKind.SUMMARY]
+        return replace(plan, other_files=_other_files(plan.summary, diffs))
+
+    @property
+    def images_length(self) -> int:
+        """The number of characters that it takes to show each workload's changed images."""
+        return _length([_workload_excerpt(diff, 0) for diff in _clipped(self.workloads)])
 
     def text(self, most: int | None = None) -> str:
         """Return the plan without its minor diffs. With `most`, shorten it to about that many characters."""
-        diffs = (*self.objects, *self.definitions)
-        if most is None:
-            return "".join([self.summary, *diffs])
-        summary = _shortened_part(self.summary, max(most // 2, most - _length(diffs)))
-        room = most - len(summary)
-        if sum(min(len(diff), _USUAL_DIFF) for diff in diffs) <= room:
-            return "".join([summary, *_fitted(diffs, room)])
-        objects = _fitted(self.objects, room, longest=_USUAL_DIFF)
-        definitions = _fitted(self.definitions, room - _length(objects))
-        parts = [summary, *objects, *definitions]
-        if omitted := len(diffs) - len(objects) - len(definitions):
-            parts.append(f"… {counted(omitted, 'diff')} omitted …\n")
-        return "".join(parts)
+        parts = [self.summary, *self.workloads, *self.objects, *self.definitions, self.other_files]
+        if most is None or _length(parts) <= most:
+            return "".join(parts)
+        for_names = most - self.images_length
+        summary = _shortened_part(self.summary, max(most // 2, for_names - _USUAL_DIFF))
+        other_files = _shortened_part(self.other_files, max(most // 10, for_names - len(summary) - _SHORTEST_DIFF))
+        diffs = self._shortened_diffs(most - len(summary) - len(other_files))
+        return "".join([summary, *diffs, other_files])
+
+    def _shortened_diffs(self, room: int) -> list[str]:
+        workloads = _clipped(self.workloads)
+        objects = _clipped(self.objects)
+        definitions = _clipped(self.definitions)
+        diffs = [*workloads, *objects, *definitions]
+        shown = _fitted_workloads(workloads, room, longest=max(_LONG_WORKLOAD, _equal_share(diffs, room)))
+        shown += _fitted_others(objects, definitions, room - _length(shown))
+        if omitted := len(diffs) - len(shown):
+            shown.append(f"… {counted(omitted, 'diff')} omitted …\n")
+        return shown
+
+
+def _is_workload(diff: str) -> bool:
+    """Return whether the object runs Pods. A custom resource, such as a Prometheus, counts if its image changes."""
+    header = _HEADER.match(diff)
+    if header is None:
+        return False
+    return bool(_WORKLOAD_FOLDER.search(header[0]) or _IMAGE_FIELD.search(diff))
+
+
+def _other_files(summary: str, diffs: Sequence[str]) -> str:
+    listed = set(summary.split("\n"))
+    lines = [line for line in map(_file_line, diffs) if line not in listed]
+    if not lines:
+        return ""
+    return "\n".join(["", "Other changed files:", *lines, ""])
+
+
+def _file_line(diff: str) -> str:
+    """Name a diff's file as a summary does."""
+    header = _HEADER.match(diff)
+    if header is None:  # a notice of one line, which names the file
+        return "  ~ " + diff.partition("\n")[0]
+    if header["old"] is None:
+        return f"  + {header['new']}"
+    if header["new"] is None:
+        return f"  - {header['old']}"
+    return f"  ~ {header['new']}"
+
+
+def _clipped(diffs: Sequence[str]) -> list[str]:
+    return [_LONG_LINE.sub(r"\1 …", diff) for diff in diffs]
+
+
+def _fitted_workloads(diffs: Sequence[str], room: int, longest: int) -> list[str]:
+    """Show the images of as many workloads as fit, and divide the remaining space among them."""
+    shortest = {}
+    for index, diff in enumerate(diffs):
+        length = len(_workload_excerpt(diff, 0))
+        if length <= room:
+            shortest[index] = length
+            room -= length
+    extra = _equal_share([diffs[index][length:] for index, length in shortest.items()], room)
+    fitted = []
+    for index, length in shortest.items():
+        most = min(length + extra, longest)
+        if len(diffs[index]) <= most:
+            fitted.append(diffs[index])
+        else:
+            fitted.append(_workload_excerpt(diffs[index], most - length))
+    return fitted
+
+
+def _workload_excerpt(diff: str, extra: int) -> str:
+    """Keep a diff's header, its changed images, and `extra` characters of other lines."""
+    old_name, new_name, *lines = diff.rstrip("\n").split("\n")
+    kept = {index for index, line in enumerate(lines) if _IMAGE_FIELD.match(line) or _IMAGE_REFERENCE.match(line)}
+    for index, line in enumerate(lines):
+        if index in kept:
+            continue
+        extra -= len(line) + 1
+        if extra < 0:
+            break
+        kept.add(index)
+    excerpt = "\n".join([old_name, new_name, *_with_gaps(lines, kept)]) + "\n\n"
+    return min(diff, excerpt, key=len)
+
+
+def _with_gaps(lines: Sequence[str], kept: set[int]) -> Iterator[str]:
+    for is_kept, indexes in groupby(range(len(lines)), key=lambda index: index in kept):
+        run = [lines[index] for index in indexes]
+        if is_kept:
+            yield from run
+        else:
+            yield f"… {counted(len(run), 'line')} omitted …"
+
+
+def _fitted_others(objects: Sequence[str], definitions: Sequence[str], room: int) -> list[str]:
+    diffs = [*objects, *definitions]
+    if sum(min(len(diff), _USUAL_DIFF) for diff in diffs) <= room:
+        return _fitted(diffs, room)
+    fitted = _fitted(objects, room, longest=_USUAL_DIFF)
+    return fitted + _fitted(definitions, room - _length(fitted))
 
 
 def _fitted(diffs: Sequence[str], room: int, longest: int | None = None) -> list[str]:

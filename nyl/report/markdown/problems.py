@@ -33,7 +33,7 @@ _LONGEST = 2_000
 _FAILURES = frozenset(
     {Code.UNIT_FAILED, Code.UNIT_UNCERTAIN, Code.POLICY_DENIED, Code.VERIFY_CHECK, Code.UNIT_HELD}
     | {Code.ATTESTATION_FAILED, Code.DEPENDENCY_UNKNOWN, Code.PREVIEW_SHARED, Code.UNIT_MOVED, Code.UNIT_SKIPPED}
-    | {Code.SECRET_ROTATED}
+    | {Code.SECRET_ROTATED, Code.OBJECT_MOVED}
 )
 """Problems whose fix is the reader's next step."""
 
@@ -83,8 +83,11 @@ def hotfix_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     return Block.title(Rank.LEAVING, "> [!CAUTION]" + "".join(items), Part.WARNINGS)
 
 
-def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
-    """Return a list of failed units and warnings, if any. It is collapsed unless the reader must act."""
+def warning_block(diagnostics: Iterable[Diagnostic], related: Iterable[Diagnostic] = ()) -> Block | None:
+    """Return a list of failed units and warnings, if any.
+
+    It is collapsed unless the reader must act on one of `diagnostics`, or on a `related` one that another block shows.
+    """
     diagnostics = tuple(diagnostics)
     merged = merged_warnings(_with_severity(diagnostics, Severity.WARNING))
     warnings = [warning for warning in merged if warning.code not in _SHOWN_SEPARATELY]
@@ -95,9 +98,11 @@ def warning_block(diagnostics: Iterable[Diagnostic]) -> Block | None:
     counts = Counter(map(displayed_severity, warnings))
     title = " and ".join(counted(count, severity.value) for severity, count in counts.items())
     # A failed attestation can be an error, and its cause is then still among the warnings.
-    needs_action = any(diagnostic.code in _FAILURES for diagnostic in diagnostics)
+    needs_action = any(diagnostic.code in _FAILURES for diagnostic in (*diagnostics, *related))
     text = folded(title, "\n".join(map(diagnostic_item, warnings)), is_open=needs_action)
-    return Block(Rank.WARNINGS, lambda: text, Part.WARNINGS, len(warnings))
+    # Long plans and file lists must not displace a warning that needs action.
+    rank = Rank.DETAILS if needs_action else Rank.WARNINGS
+    return Block(rank, lambda: text, Part.WARNINGS, len(warnings))
 
 
 def promotion_blocks(report: Report) -> Iterator[Block | None]:

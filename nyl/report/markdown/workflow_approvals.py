@@ -123,7 +123,7 @@ def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
     planned.sort(key=lambda unit: len(unit.plan))
     is_shortened = False
     for position, unit in enumerate(planned):
-        block = _plan_block(unit, len(unit.plan))
+        block = _plan_block(unit)
         share = room
         # A plan with sections shortens well, so it leaves an equal share to each of the longer plans.
         if unit.sections:
@@ -143,8 +143,8 @@ def _as_planned(name: str, entry: _Json) -> WaitingUnit:
     return WaitingUnit(name, approval_digest(entry), entry.get("changes", ""), sections)
 
 
-def _plan_block(unit: WaitingUnit, most: int) -> str:
+def _plan_block(unit: WaitingUnit, most: int | None = None) -> str:
     sectioned = SectionedPlan.split(unit.plan, unit.sections)
-    plan = sectioned.text(most) if sectioned else shortened(unit.plan, most)
+    plan = sectioned.text(most) if sectioned else shortened(unit.plan, most or len(unit.plan))
     body = f"{plan_fence(plan)}\n\nDigest of this change: {code(unit.digest or '')}"
     return "\n\n" + folded(f"{html_code(unit.name)}: planned change", body)

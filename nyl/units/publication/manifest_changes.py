@@ -15,7 +15,7 @@ from nyl.kubernetes.model.differences import file_difference
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.model.yaml_reading import read_manifests
-from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
+from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues, SectionKind
 
 _HEADER = re.compile(rb"\A(?:#.*\n)+")
 _SECRET_FIELDS = ("data", "stringData")
@@ -44,12 +44,25 @@ class DiffKind(IntEnum):
     """Only comments or formatting."""
 
 
+_SECTIONS = {
+    DiffKind.OBJECT: SectionKind.OBJECT,
+    DiffKind.DEFINITION: SectionKind.DEFINITION,
+    DiffKind.VERSION_LABELS: SectionKind.MINOR,
+    DiffKind.FORMATTING: SectionKind.MINOR,
+}
+
+
 class ManifestDiff(Struct, frozen=True):
     """A file's unified diff without Secret data, or a one-line notice."""
 
     path: str
     kind: DiffKind
     text: str
+
+    @property
+    def section(self) -> SectionKind:
+        """The part of a report that the diff belongs to."""
+        return _SECTIONS[self.kind]
 
 
 def resource_changes(old: _Files, new: _Files, facts: Mapping[str, FileFacts]) -> tuple[ResourceChange, ...]:
@@ -87,11 +100,6 @@ def classified_diffs(old: _Files, new: _Files) -> list[ManifestDiff]:
     paths = sorted(old.keys() | new.keys(), key=lambda path: (path not in new, path not in old, path))
     diffs = [_diff(path, old.get(path), new.get(path)) for path in paths]
     return sorted(diffs, key=lambda diff: diff.kind)
-
-
-def redacted_diff(path: str, old: bytes | None, new: bytes | None) -> str:
-    """Return a file's unified diff without Secret data, or a notice if it cannot be checked for Secrets."""
-    return _diff(path, old, new).text
 
 
 def _diff(path: str, old: bytes | None, new: bytes | None) -> ManifestDiff:

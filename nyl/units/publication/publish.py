@@ -68,12 +68,6 @@ from nyl.units.source_project import SourceProject
 from nyl.units.stopping import StopRequest
 
 _MAX_LISTED = 100
-_SECTIONS = {
-    DiffKind.OBJECT: SectionKind.OBJECT,
-    DiffKind.DEFINITION: SectionKind.DEFINITION,
-    DiffKind.VERSION_LABELS: SectionKind.MINOR,
-    DiffKind.FORMATTING: SectionKind.MINOR,
-}
 _MINOR_CHANGES = {
     DiffKind.VERSION_LABELS: "the chart's version labels",
     DiffKind.FORMATTING: "comments or formatting",
@@ -120,7 +114,7 @@ def planned_change(
     if not diffs:
         return Planned(summary, digest(facts))
     texts = [summary, *(diff.text for diff in diffs)]
-    kinds = [SectionKind.SUMMARY, *(_SECTIONS[diff.kind] for diff in diffs)]
+    kinds = [SectionKind.SUMMARY, *(diff.section for diff in diffs)]
     # A blank line separates each text from the next.
     texts = [f"{text}\n" for text in texts[:-1]] + texts[-1:]
     sections = (PlanSection(kind, text.count("\n")) for kind, text in zip(kinds, texts, strict=True))

@@ -13,7 +13,9 @@ from nyl.report.markdown.comment import COMMENT_LIMIT, comment_text, markdown_te
 from nyl.report.markdown.plan_record import read_shown
 from nyl.report.markdown.workflow_approvals import waiting_units, with_plans
 from nyl.units.outcomes import PlanSection, ResourceAction, ResourceChange, SectionKind
+from nyl.units.publication.manifest_changes import classified_diffs
 from tests.report.builders import PLAN_APPROVAL, section, unit
+from tests.report.trees import compared
 from tests.support.reports import check_report
 
 PULL_REQUEST = MarkdownContext(head="a" * 40, base_branch="main")
@@ -129,3 +131,80 @@ def test_the_approval_comment_shortens_a_saved_plan_by_its_sections() -> None:
     text = with_plans("", list(waiting_units(results, planned)), COMMENT_LIMIT)
     assert len(text.encode()) <= COMMENT_LIMIT
     assert (text.count("+job has"), text.count("+role has")) == (2, 0)
+
+
+def manifest(kind, body=""):
+    labels = "{helm.sh/chart: web-VERSION}"
+    return f"apiVersion: v1\nkind: {kind}\nmetadata: {{name: a, labels: {labels}}}\n{body}\n"
+
+
+def settings(prefix, count):
+    return "".join(f"{prefix}{number}: a setting of VERSION\n" for number in range(count))
+
+
+@pytest.fixture(params=["plan", "diff-tree"])
+def upgrade(request):
+    """Return each command's comment for files in which VERSION changes from v1 to v2."""
+
+    def render(files, added=(), removed=()):
+        old = {path: text.replace("VERSION", "v1") for path, text in files.items() if path not in added}
+        new = {path: text.replace("VERSION", "v2") for path, text in files.items() if path not in removed}
+        contents = ({path: text.encode() for path, text in tree.items()} for tree in (old, new))
+        diffs = tuple((each.section, each.text) for each in classified_diffs(*contents))
+        if request.param == "plan":
+            return comment(publication(SUMMARY, *diffs))
+        report = compared({path: (old.get(path), new.get(path)) for path in files})
+        text = comment_text(replace(report, redacted_diffs=diffs), MarkdownContext())
+        assert len(text.encode()) <= COMMENT_LIMIT
+        assert "unit" not in text
+        return text
+
+    return render
+
+
+def test_workloads_come_first_and_long_lines_take_no_space(upgrade) -> None:
+    dashboard = manifest("ConfigMap", f"json: {'x' * 5_000}VERSION")
+    files = {f"web/configmap/{number}.yaml": dashboard for number in range(40)}
+    files["web/deployment.apps/a.yaml"] = manifest("Deployment", settings("env", 100))
+    files["web/prometheus/a.yaml"] = manifest("Prometheus", "image: prometheus:VERSION")
+    text = upgrade(files)
+    assert text.index("+image: prometheus:v2") < text.index("+env99") < text.index("+json")
+    assert "omitted …" not in text
+
+
+@pytest.mark.parametrize(("workloads", "lines", "labelled"), [(1, 900, 0), (80, 15, 0), (40, 15, 500), (40, 15, 900)])
+def test_shortened_workloads_keep_their_images(upgrade, workloads, lines, labelled) -> None:
+    images = "image: web:VERSION\nargs: [--sidecar=example.com/proxy:VERSION]\n"
+    deployment = manifest("Deployment", settings("env", lines) + images + settings("volume", lines))
+    files = {f"web/deployment.apps/{number}.yaml": deployment for number in range(workloads)}
+    files |= {f"web/role/{number:090}.yaml": manifest("Role") for number in range(labelled)}
+    text = upgrade(files)
+    assert "(shortened)" in text
+    assert text.count("+image: web:v2") == text.count("example.com/proxy:v2") == workloads
+
+
+def test_a_huge_workload_leaves_space_for_other_objects(upgrade) -> None:
+    files = {"web/job.batch/a.yaml": manifest("Job", settings("env", 2_000))}
+    files["web/role/a.yaml"] = manifest("Role", settings("rule", 20))
+    assert "+rule19" in upgrade(files)
+
+
+def test_every_changed_file_is_named(upgrade) -> None:
+    files = {f"web/role/{number}.yaml": manifest("Role") for number in range(150)}
+    files |= {f"web/service/{number}.yaml": manifest("Service", settings("port", 10)) for number in range(150)}
+    files["web/comment.yaml"] = "# VERSION\napiVersion: v1\nkind: Role\nmetadata: {name: a}\n"
+    text = upgrade(files, added=["web/service/1.yaml"], removed=["web/service/2.yaml"])
+    assert "diffs omitted" in text
+    assert [path for path in files if path not in text] == []
+
+
+def test_a_file_in_the_summary_is_not_listed_again() -> None:
+    row = publication((SectionKind.SUMMARY, "  ~ job\n\n"), diff("job"), diff("role", kind=SectionKind.MINOR))
+    assert "Other changed files:\n  ~ role\n```" in comment(row)
+
+
+def test_added_changed_and_removed_secrets_are_redacted(upgrade) -> None:
+    files = dict.fromkeys("abc", manifest("Secret", "stringData: {image: canary-VERSION}"))
+    text = upgrade(files, added=["a"], removed=["c"])
+    assert "canary" not in text
+    assert text.count("(sensitive value") == 4
