@@ -419,7 +419,7 @@ def _check(inputs: ActionInputs, problems: Problems) -> None:
         ("operation", inputs.operation_name, *with_form),
         ("unit", inputs.unit, *with_form),
         ("id", inputs.id, *with_form),
-        ("on-pause", on_pause, Operation.RECONCILE, *with_form),
+        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *with_form),
     ):
         if value and operation not in supported:
             problems.add(_misplaced(name, operation, " and ".join(supported)))

@@ -1,4 +1,4 @@
-"""Make a step obey the pause that follows a rollback (the `on-pause` input).
+"""Make a step obey the pause that follows a rollback, and keep a hotfix (the `on-pause` input).
 
 The step only reports which pause a person has approved. The reconcile compares it with the state, under the lease.
 """
@@ -10,8 +10,9 @@ from nyl.cli.action.review import has_reviewer
 from nyl.cli.action.session import open_workspace
 from nyl.cli.shared.github_run import is_repeated
 from nyl.cli.shared.surroundings import Surroundings
-from nyl.engine.prepare.states import state_of
-from nyl.engine.rules.pauses import repair_commit
+from nyl.engine.prepare.states import environment_named, state_of
+from nyl.engine.resolution.positions import SourceAncestry
+from nyl.engine.rules.repairs import kept_version
 from nyl.project.units import is_forward_only
 
 
@@ -24,17 +25,27 @@ def with_pause_limit(inputs: ActionInputs, process: Surroundings) -> ActionInput
     return replace(inputs, arguments=(*arguments, *inputs.arguments))
 
 
-def at_paused_commit(inputs: ActionInputs, process: Surroundings) -> ActionInputs:
-    """Make the operation `reapply` use a paused environment's commit, because the branch's would undo the rollback."""
-    snapshot = state_of(open_workspace(process), inputs.environments[0]).read()
-    if snapshot.pause is None:
-        return inputs
-    document = snapshot.desired.get(inputs.unit)
-    # The rollback skipped such a unit, and its older version must not run.
-    if document is not None and is_forward_only(document.spec):
-        return inputs
-    commit = repair_commit(snapshot.pause, document)
-    return replace(inputs, arguments=(f"--source={commit}", *inputs.arguments))
+def reapplied_commit(inputs: ActionInputs, unit: str, process: Surroundings) -> str | None:
+    """Return the rollback or hotfix from which `reapply` runs a unit, or None if it uses the environment's source."""
+    if inputs.on_pause is OnPause.WARN:
+        return None
+    workspace = open_workspace(process)
+    environment = environment_named(workspace, inputs.environments[0])
+    snapshot = state_of(workspace, environment.name).read()
+    document = snapshot.desired.get(unit)
+    kept = kept_version(environment, snapshot.override, document)
+    if kept is None:
+        return None
+    if document is None or not is_forward_only(document.spec):
+        return kept.commit
+    # A rollback skips such a unit, as does the hotfix of an earlier release. Its older version must not run.
+    if kept.is_paused:
+        return None
+    ancestry = SourceAncestry(workspace, environment.source)
+    has_deployed_version = document.source_commit == kept.commit or ancestry.is_older(
+        document.source_commit, kept.commit
+    )
+    return kept.commit if has_deployed_version else None
 
 
 def _is_approved(inputs: ActionInputs, process: Surroundings) -> bool:

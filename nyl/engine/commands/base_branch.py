@@ -139,6 +139,8 @@ class _BaseWarnings:
                 return before is not None and before.values == workspace.worktree.environments[name].values
             case Code.STATE_MISSING:
                 return False  # it does not follow from a commit, so the base need not be rendered
+            case Code.SOURCE_OVERRIDE_ENDED:
+                return False  # the base lacks the hotfix too, but this merge starts the run that removes it
             case Code.ENVIRONMENT_UNKNOWN:
                 return name not in workspace.project_at(base).environments
         prepared = self._version(name)

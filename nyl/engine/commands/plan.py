@@ -66,6 +66,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
 from nyl.engine.rules.pauses import deferred
 from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.repairs import kept_hotfix
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import (
     Permissions,
@@ -285,6 +286,7 @@ class Planner(Struct, dict=True):
             redeploy=redeploy_command(prepared.environment, survey.snapshot),
             shipments=self._shipments(survey, units),
             pause=pause,
+            hotfix=kept_hotfix(prepared.environment, survey.pausing.before.override),
             replaces=survey.pausing.before.commit if prepared.source.override else None,
             unaffected=unaffected,
             awaits_promotion=_awaits_promotion(prepared),

@@ -48,7 +48,8 @@ def plan_pull_request(workspace: Workspace, request: PlanRequest, base_branch: s
             planner.part_before_promotion = partial(_reached_part, planner, changes, request.base_commit)
 
     report = planner.report()
-    report = replace(report, environments=tuple(_before_promotion(each, base_branch) for each in report.environments))
+    sections = map(_without_promoted_hotfix_warning, report.environments)
+    report = replace(report, environments=tuple(_before_promotion(each, base_branch) for each in sections))
 
     # A reviewer must see the edits that relax later reviews.
     if policies := invocation.load_policies():
@@ -80,6 +81,15 @@ def _reached_part(planner: Planner, changes: UnitChanges, base: str, environment
         if SourceRemote(planner.invocation.workspace).has_commit(base):
             return changes.reached(environment, planner.forecasts)
     return None
+
+
+def _without_promoted_hotfix_warning(section: EnvironmentReport) -> EnvironmentReport:
+    """A merge does not deploy a promoted environment, so it removes no hotfix there."""
+    is_promoted = section.redeploy is not None
+    if not is_promoted:
+        return section
+    kept = (each for each in section.diagnostics if each.code is not Code.SOURCE_OVERRIDE_ENDED)
+    return replace(section, diagnostics=tuple(kept))
 
 
 def _before_promotion(section: EnvironmentReport, base_branch: str) -> EnvironmentReport:

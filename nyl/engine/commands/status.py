@@ -33,14 +33,15 @@ from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
-from nyl.engine.rules.pauses import deferred, keeping_rollback, pause_warning, resume_step
+from nyl.engine.rules.pauses import deferred, pause_warning, resume_step
+from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT, has_source_override
-from nyl.state.model.documents import ObservedUnit, Pause
+from nyl.state.model.documents import ObservedUnit, Pause, SourceOverride
 from nyl.state.model.lease import dead_runs as ended_runs
 from nyl.state.model.lease import unrecorded_breaks
 from nyl.state.model.snapshot import StateSnapshot
@@ -135,7 +136,7 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
                 prepared = invocation.prepare_at(name, deployed)
                 notices = (_outdated(name, deployed),)
         survey, assumed = survey_recorded(invocation, prepared, snapshot)
-        pause = read_position(invocation.workspace, prepared.environment, snapshot).pause
+        override = read_position(invocation.workspace, prepared.environment, snapshot).override
     except NylError as error:
         return replace(EnvironmentReport.failed(name, error), is_new=isinstance(error, NotInitialized))
     fails = invocation.workspace.config.orchestration.fail_on_failed_attestation
@@ -146,8 +147,8 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
         with suppress(NylError):  # The comparison may fetch history, and a warning must not fail the command.
             notices += tuple(survey.secret_warnings())
     report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
-    if pause is not None:
-        report = _with_pause(survey, report, pause)
+    if override is not None:
+        report = _with_override(survey, report, override)
     # The commands of a rollback would not apply to a past state.
     if revision is not None:
         return report
@@ -162,7 +163,21 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     )
 
 
-def _with_pause(survey: Survey, report: EnvironmentReport, pause: Pause) -> EnvironmentReport:
+def _with_override(survey: Survey, report: EnvironmentReport, override: SourceOverride) -> EnvironmentReport:
+    """Keep the repairs from undoing a rollback or a hotfix."""
+    if override.pause is not None:
+        return _with_pause(survey, report, override, override.pause)
+    environment = survey.prepared.environment
+    diagnostics = []
+    for problem in report.diagnostics:
+        if problem.code in (Code.UNIT_DRIFTED, Code.SECRET_ROTATED):
+            diagnostics.append(keeping_version(problem, environment, override, survey.snapshot.desired))
+        else:
+            diagnostics.append(problem)
+    return replace(report, diagnostics=tuple(diagnostics), hotfix=kept_hotfix(environment, override))
+
+
+def _with_pause(survey: Survey, report: EnvironmentReport, override: SourceOverride, pause: Pause) -> EnvironmentReport:
     """Add the alert. Repairs use the deployed commit, and the source's own changes wait for the end of the pause."""
     name = report.environment
     waiting = {unit.unit for unit in report.units if unit.verdict is UnitState.AWAITING_APPROVAL}
@@ -172,7 +187,7 @@ def _with_pause(survey: Survey, report: EnvironmentReport, pause: Pause) -> Envi
         if problem.unit in waiting or problem.code is Code.PLAN_UNITS_LEAVING:
             diagnostics.append(deferred(problem, name))
         else:
-            diagnostics.append(keeping_rollback(problem, name, pause, survey.snapshot.desired))
+            diagnostics.append(keeping_version(problem, survey.prepared.environment, override, survey.snapshot.desired))
     return replace(report, diagnostics=tuple(diagnostics), pause=pause)
 
 

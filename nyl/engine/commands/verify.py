@@ -46,6 +46,7 @@ from nyl.engine.rules.attestations import environment_attestation_reports, unit_
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
 from nyl.engine.rules.next_steps import redeploy_command
+from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import DriftRepair
@@ -141,6 +142,8 @@ class _Verification:
             except NylError as error:
                 write_errors = error.about(environment=self._name).diagnostics
         environment = self._workspace.worktree.environments[self._name]
+        problems = (*results.warnings, *self._diagnostics(results, snapshot), *write_errors)
+        repairs = (keeping_version(each, environment, snapshot.override, snapshot.desired) for each in problems)
         report = EnvironmentReport(
             self._name,
             results.units,
@@ -149,12 +152,13 @@ class _Verification:
             desired=snapshot.desired_commit,
             observed=landed.observed or snapshot.observed_commit,
             written=frozenset({"observed"} if landed.observed else ()),
-            diagnostics=(*results.warnings, *self._diagnostics(results, snapshot), *write_errors),
+            diagnostics=tuple(repairs),
             exit_hints=(Exit.FAILED,) if results.unconfirmed else (),
             attestations=results.attestations,
             redeploy=redeploy_command(environment, snapshot),
+            hotfix=kept_hotfix(environment, snapshot.override),
         )
-        return report if snapshot.pause is None else with_pause(report, environment, snapshot.pause, snapshot.desired)
+        return report if snapshot.pause is None else with_pause(report, environment, snapshot.pause)
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
         reports = self._undeployed(snapshot)

@@ -20,7 +20,7 @@ from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import driver_results, merge_results, upstream_runs
 from nyl.engine.rules.drift import CLEAN, DRIFTED, drift_of, observation_of
 from nyl.engine.rules.next_steps import execution_step
-from nyl.engine.rules.pauses import keeping_rollback, pause_warning, resume_step
+from nyl.engine.rules.pauses import pause_warning, resume_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.attestations import AttestationResult, Attestations, Subject, declared_names, document_for
@@ -294,17 +294,14 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
     )
 
 
-def with_pause(
-    section: EnvironmentReport, environment: Environment, pause: Pause, recorded: Mapping[str, DesiredUnit]
-) -> EnvironmentReport:
-    """Add the alert of a paused environment, and make the repairs use its commit instead of undoing the rollback."""
+def with_pause(section: EnvironmentReport, environment: Environment, pause: Pause) -> EnvironmentReport:
+    """Add the alert of a paused environment."""
     name = section.environment
-    diagnostics = [keeping_rollback(each, name, pause, recorded) for each in section.diagnostics]
     fix = resume_step(environment)
     if pause.current_commit is not None:
         redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
         fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)
-    return replace(section, diagnostics=(*diagnostics, pause_warning(name, pause, fix)), pause=pause)
+    return replace(section, diagnostics=(*section.diagnostics, pause_warning(name, pause, fix)), pause=pause)
 
 
 def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:

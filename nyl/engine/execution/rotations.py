@@ -23,6 +23,7 @@ from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.deployment import failed_executions
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.engine.rules.repairs import keeping_version, kept_version
 from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import IMAGE_KIND, is_forward_only
@@ -104,7 +105,7 @@ class Rotations:
             each
             for each in old
             if each.unit not in running
-            and _may_stay(prepared.units[each.unit], resolutions[each.unit], ledger)
+            and self._keeps_receipt(prepared.units[each.unit], resolutions[each.unit], ledger)
             and self._is_worth_naming(each, failures)
         ]
         warnings = []
@@ -114,9 +115,26 @@ class Rotations:
             warnings.append(self._pending(kept).reapply_warning(affected, can_redeploy=can_redeploy))
         if redeployed and self._proposed and prepared.environment.source.promotion_path:
             warnings.append(self._pending(redeployed).promoted_warning())
+        if self._keeps_version:
+            state = self._snapshot
+            return tuple(
+                keeping_version(each, prepared.environment, state.override, state.desired) for each in warnings
+            )
         source = prepared.source
         options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
         return with_run_options(warnings, prepared.name, options)
+
+    @cached_property
+    def _keeps_version(self) -> bool:
+        """Whether a proposed rotation must keep a rollback or a hotfix. Any other plan or run replaces that version."""
+        kept = kept_version(self._prepared.environment, self._snapshot.override)
+        return self._proposed is not None and kept is not None and kept.is_complete
+
+    def _keeps_receipt(self, unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
+        # A unit with a hotfix differs from the source, but the merge does not run it.
+        if self._keeps_version and not is_forward_only(unit.rendered.spec):
+            return True
+        return _may_stay(unit, resolution, ledger)
 
     def _old_secrets(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:
         """Yield the versions in a unit's receipt that the file has replaced."""

@@ -527,6 +527,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: `source` is a pull request, which only a promotion would deploy here."""
     has_source_override: bool = False
     """plan: --source selected `source`. Used only for text."""
+    hotfix: str | None = None
+    """The commit that replaces the promoted one, and that repairs keep. Used only for workflows."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

@@ -26,14 +26,19 @@ class SourceAncestry(Struct, frozen=True):
 
     def is_merged(self, commit: str) -> bool:
         """Return whether the branch that the environment follows contains a commit."""
+        return any(commit == tip or self.is_older(commit, tip) for tip in self._tips())
+
+    def is_tip(self, commit: str) -> bool:
+        """Return whether a commit is the newest one on that branch. Offline, a stale clone could only guess."""
+        return not self.workspace.is_local and set(self._tips()) == {commit}
+
+    def _tips(self) -> list[str]:
         if self.source.commit or self.source.promotion_path:
-            return False
+            return []
         remote = SourceRemote(self.workspace)
         if self.source.revision:
-            tips = remote.revision_tips(self.source.revision)
-        else:
-            tips = remote.current_tips(remote.default_pattern)
-        return any(commit == tip or self.is_older(commit, tip) for tip in tips)
+            return remote.revision_tips(self.source.revision)
+        return remote.current_tips(remote.default_pattern)
 
 
 def read_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:

@@ -157,9 +157,12 @@ def check_source(
     commit = source.snapshot.base if source.snapshot else source.commit
     if commit is None:
         return ()
-    # The user chose an override on purpose, even if it goes back. A proposal is not deployed.
-    if source.override is not None or source.is_proposal:
+    # The user chose an override on purpose, even if it goes back.
+    if source.override is not None:
         return ()
+    # A proposal is not deployed, so it cannot roll back. Its merge can still remove a hotfix.
+    if source.is_proposal:
+        return undone_hotfix(workspace, prepared, store, snapshot)
     # A promoted commit comes from the state, so an old job cannot have an outdated one.
     if environment.source.promotion_path:
         return _replaced_override(workspace, prepared, store, snapshot)
@@ -273,7 +276,7 @@ def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) ->
 def undone_hotfix(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """Warn if a version that a person has chosen lacks the deployed hotfix. A rollback is not a hotfix."""
+    """Warn if a version that a person has chosen or proposed lacks the deployed hotfix. A rollback is not a hotfix."""
     pause = snapshot.pause
     if pause is not None and pause.current_commit == pause.restored_commit:
         return ()
@@ -326,7 +329,7 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
         Code.SOURCE_OVERRIDE_ENDED,
         f"{name} returns from commit {hotfix}, which was deployed with --source, to {prepared.source.commit[:12]}. "
         f"These units go back: {', '.join(units)}.",
-        fix,
+        Sentence(fix, "; ignore this if you have squashed or cherry-picked it, which nyl cannot detect"),
         Severity.WARNING,
         name,
     )

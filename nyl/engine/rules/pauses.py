@@ -4,7 +4,6 @@ Suppose that a merge deploys v2, and a person returns to v1 with `--source`. The
 would deploy it again. The environment's record therefore stores a pause, and jobs stop until a person ends it.
 """
 
-from collections.abc import Mapping
 from typing import Protocol
 
 from msgspec import Struct
@@ -14,9 +13,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Phrase, Sentence, command, parts_of
 from nyl.core.structs import replace
-from nyl.engine.rules.next_steps import RunOptions, with_run_options
 from nyl.project.resources import Environment, EnvironmentSource
-from nyl.state.model.documents import DesiredUnit, Pause, SourceOverride
+from nyl.state.model.documents import Pause, SourceOverride
 
 IS_PAUSED = Phrase("Workflows that set `on-pause` are paused, but any other reconcile still deploys.")
 """A job's report replaces this sentence if the repository's workflows ignore a pause."""
@@ -34,6 +32,9 @@ class Ancestry(Protocol):
 
     def is_merged(self, commit: str) -> bool:
         """Return whether the branch that the environment follows contains a commit."""
+
+    def is_tip(self, commit: str) -> bool:
+        """Return whether a commit is the newest one on that branch."""
 
 
 class SourcePosition(Struct, frozen=True):
@@ -73,8 +74,11 @@ def override_after(before: SourcePosition, move: Move, ancestry: Ancestry) -> So
         return None
     ordinary = _last_ordinary_commit(before, ancestry)
     if pause is None and ordinary is not None and ancestry.is_older(move.commit, ordinary):
-        return SourceOverride(move.commit, ordinary, _started(ordinary, move))
-    return SourceOverride(move.commit, ordinary)
+        if not ancestry.is_tip(move.commit):
+            return SourceOverride(move.commit, ordinary, _started(ordinary, move))
+        # Returning from a feature branch to the tip removes no change that a merge would deploy again.
+        ordinary = move.commit
+    return SourceOverride(move.commit, ordinary, partial=_is_partial(before, move))
 
 
 def stops_job(pause: Pause, *, has_work: bool, resumed: str | None, promotion_sequence: int) -> bool:
@@ -168,28 +172,19 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
     return Sentence(step, Phrase(f", then run {reconcile}", in_workflow=approval))
 
 
-def repair_commit(pause: Pause, unit: DesiredUnit | None) -> str:
-    """Return the commit from which a paused environment's unit runs again without changing its version."""
-    if pause.current_commit is not None:
-        return pause.current_commit
-    return unit.source_commit if unit else pause.restored_commit
-
-
-def keeping_rollback(
-    repair: Diagnostic, environment: str, pause: Pause, recorded: Mapping[str, DesiredUnit]
-) -> Diagnostic:
-    """Make a fix use a paused environment's commit, because its source would undo the rollback."""
-    commit = repair_commit(pause, recorded.get(repair.unit or ""))
-    is_partial = pause.current_commit is None
-    [kept] = with_run_options([repair], environment, RunOptions(commit[:12], has_units=is_partial, no_destroy=True))
-    return kept
-
-
 def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
     """Replace a fix that would deploy a paused environment's source."""
     lines = (part for part in parts_of(problem.fix) if isinstance(part, CommandLine))
-    deploys = any(line.name == "reconcile" and line.environment == environment for line in lines)
+    reconciles = (line for line in lines if line.name == "reconcile" and line.environment == environment)
+    deploys = any(not line.has("source") for line in reconciles)
     return replace(problem, fix=AFTER_PAUSE) if deploys else problem
+
+
+def _is_partial(before: SourcePosition, move: Move) -> bool | None:
+    # Repairing one unit of a hotfix does not make the hotfix partial, even if another unit has drifted.
+    if move.is_partial and before.override is not None and before.commit == move.commit:
+        return before.override.partial
+    return move.is_partial
 
 
 def _contains(commit: str, other: str, ancestry: Ancestry) -> bool:
@@ -207,9 +202,12 @@ def _ends(pause: Pause, move: Move, ancestry: Ancestry) -> bool:
         return False
     if move.is_chosen:
         # Until a fix is merged, the branch still contains the broken release.
-        return _contains(move.commit, removed, ancestry) and ancestry.is_merged(move.commit)
-    # The rerun of an old job may have no work, although the branch still contains the broken change.
-    return move.is_pinned or not ancestry.is_older(move.commit, removed)
+        is_forward = _contains(move.commit, removed, ancestry) and ancestry.is_merged(move.commit)
+    else:
+        # The rerun of an old job may have no work, although the branch still contains the broken change.
+        is_forward = move.is_pinned or not ancestry.is_older(move.commit, removed)
+    # The removed commit may be a feature branch's, which the followed branch never reaches.
+    return is_forward or ancestry.is_tip(move.commit)
 
 
 def _continued(pause: Pause, move: Move, ancestry: Ancestry) -> Pause:

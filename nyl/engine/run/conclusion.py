@@ -55,14 +55,15 @@ from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
-from nyl.engine.rules.pauses import keeping_rollback, pause_warning, resume_step, resumed_warning, source_step
+from nyl.engine.rules.pauses import pause_warning, resume_step, resumed_warning, source_step
+from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.pauses import PauseChange, is_deployed
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.transaction import RunDescription, headline, landed_section, summary, trailers
 from nyl.state.model.commit_message import INTERRUPTED_AT
-from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Pause
+from nyl.state.model.documents import EnvironmentRecord, FormerUnit, LifecycleState, Pause, SourceOverride
 from nyl.state.model.lease import needs_import
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 
@@ -226,8 +227,9 @@ class Conclusion(Struct, frozen=True, dict=True):
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
         """Build the environment's report, appending the `extra` diagnostics."""
         snapshot = self.ledger.snapshot
-        pause = self.pausing.pause if landed.desired else self.pausing.before.pause
-        problems = [self._keeping_rollback(each, pause) for each in self._diagnostics()]
+        override = self.pausing.override if landed.desired else self.pausing.before.override
+        pause = override.pause if override else None
+        problems = [self._keeping_version(each, override) for each in self._diagnostics()]
         problems += [*extra, *self._pause_warnings(pause)]
         diagnostics = with_invalid_tip_fix(self.facts.environment, problems)
         return replace(
@@ -246,13 +248,14 @@ class Conclusion(Struct, frozen=True, dict=True):
             graph=self.prepared.graph,
             redeploy=redeploy_command(self.prepared.environment, snapshot),
             pause=pause,
+            hotfix=kept_hotfix(self.prepared.environment, override),
         )
 
-    def _keeping_rollback(self, problem: Diagnostic, pause: Pause | None) -> Diagnostic:
+    def _keeping_version(self, problem: Diagnostic, override: SourceOverride | None) -> Diagnostic:
         """Keep the fixes for unselected units from deploying the source that --unit has left out."""
-        if pause is None or self.only is None or problem.unit in self.only:
+        if self.only is None or problem.unit in self.only:
             return problem
-        return keeping_rollback(problem, self.facts.environment, pause, self.ledger.snapshot.desired)
+        return keeping_version(problem, self.prepared.environment, override, self.ledger.snapshot.desired)
 
     def _pause_warnings(self, pause: Pause | None) -> list[Diagnostic]:
         """Warn if the run leaves the environment paused, or ends a pause with changes. `pause` is what remains."""

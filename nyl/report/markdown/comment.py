@@ -335,6 +335,8 @@ def _pending_section(
     groups: Sequence[Sequence[Outcome]], report: Report, context: MarkdownContext, *, is_one: bool
 ) -> Iterator[Block | None]:
     effect = "and merging it does not approve them. The next run applies those that need no approval"
+    if not context.ignores_pauses and any(section.pause for section in report.environments):
+        effect += ", unless their environment is paused"
     if report.is_plan_only:
         effect = "and nyl does not apply them"
     heading = f"### Already pending on {_base(context)}"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from nyl.core.sentences import command
+from nyl.core.sentences import REASON, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
@@ -20,12 +20,13 @@ from nyl.units.outcomes import ResourceAction
 
 _DESTRUCTIVE_CAUSES = (Cause.UNSEEN, Cause.OUTSIDE_PLAN, Cause.DESTRUCTIVE)
 _MAX_DELETIONS = 20
+_RESTORED = "<restored commit>"
 
 
-def duration_note(environment: Environment, *, has_pause_alert: bool) -> str:
-    """Return the sentences that explain what replaces the chosen commit, unless the alert of a pause does."""
+def duration_note(environment: Environment, *, may_pause: bool) -> str:
+    """Return the sentences that explain what replaces the chosen commit, unless a pause may keep it."""
     if not environment.source.promotion_path:
-        return "" if has_pause_alert else f"This run does not pause automatic deployments. {NEXT_MERGE}"
+        return "" if may_pause else f"This run does not pause automatic deployments. {NEXT_MERGE}"
     return (
         "**This is not a promotion,** so it checks no test results or rejections, and rejects no version. A "
         "plain reconcile deploys the promoted commit again. To return to an earlier promotion, use `nyl-promote`."
@@ -78,7 +79,7 @@ def result_steps(
 
 
 def resume_steps(environment: str, units: Sequence[WaitingUnit], context: MarkdownContext) -> str:
-    """Return the approval that ends a pause and applies the units' plans."""
+    """Return the approval that ends a pause and applies the units' plans, and the operation that keeps it."""
     approval = replace(command("reconcile", environment), resumes=True, digests=tuple(digests_input(units).split()))
     paragraphs = [f"### Approve the changes in {code(environment)}"]
     if deletions := [f"> - {each}" for unit in units for each in _deletions(unit)]:
@@ -90,6 +91,12 @@ def resume_steps(environment: str, units: Sequence[WaitingUnit], context: Markdo
     workflow = linked_prose(workflow_for(approval, context))
     paragraphs.append(
         f"**Check that this commit has a fix or a revert.** To deploy it and end the pause, run {workflow}."
+    )
+    reapply = command("reconcile", environment, source=_RESTORED, unit="<unit>", reapply=True, reason=REASON)
+    rotation = linked_prose(workflow_for(reapply, context, kept_commit=_RESTORED))
+    paragraphs.append(
+        "Without a fix, that deploys the broken release again. To deploy a rotated secret and keep the rollback, run "
+        f"{rotation} for each unit that uses it."
     )
     return joined(paragraphs)
 

@@ -102,9 +102,10 @@ def rollback_workflows(section: EnvironmentReport, incident: Incident, context: 
     return workflows
 
 
-def workflow_for(line: CommandLine, context: MarkdownContext) -> str:
-    """Return the workflow that does a command's job, or else the command."""
-    return _Hints(context, {}, context.branch, is_teardown=False).generated_workflow(line) or str(line)
+def workflow_for(line: CommandLine, context: MarkdownContext, kept_commit: str | None = None) -> str:
+    """Return the workflow that does a command's job, or else the command. `reapply` runs from `kept_commit`."""
+    hints = _Hints(context, {}, context.branch, is_teardown=False, kept_commit=kept_commit)
+    return hints.generated_workflow(line) or str(line)
 
 
 def has_plan_only(context: MarkdownContext, workflow: str) -> bool:
@@ -127,15 +128,15 @@ class _Hints:
     branch: str
     """The branch whose workflows deploy the environments."""
     is_teardown: bool
-    paused_commit: str | None = None
-    """The commit at which the section's environment is paused."""
+    kept_commit: str | None = None
+    """The rollback or hotfix that repairs keep in the section's environment."""
     assumes: Mapping[str, CommandLine] = field(default_factory=dict)
     """The promotion that each environment's plan assumes."""
 
     def section(self, section: EnvironmentReport) -> EnvironmentReport:
         units = tuple(map(self._unit, section.units))
         promotions = tuple(replace(path, command=self._text(path.command)) for path in section.promotions)
-        hints = replace(self, paused_commit=section.pause.current_commit if section.pause else None)
+        hints = replace(self, kept_commit=section.pause.current_commit if section.pause else section.hotfix)
         diagnostics = tuple(map(hints.diagnostic, section.diagnostics))
         return replace(section, units=units, promotions=promotions, diagnostics=diagnostics)
 
@@ -203,8 +204,8 @@ class _Hints:
             return self._promote(line)
         if line.resumes and approve_url(self.context):
             return self._approve(line)
-        if self.paused_commit and line.values("source") in ([self.paused_commit], [self.paused_commit[:12]]):
-            return self._at_paused_commit(line, options - {"source"})
+        if self.kept_commit and line.values("source") in ([self.kept_commit], [self.kept_commit[:12]]):
+            return self._at_kept_commit(line, options - {"source"})
         # `nyl-reconcile` and `nyl-approve` would replace the chosen commit with the branch's tip.
         if line.name in _DEPLOYING and self.context.chosen_revisions:
             return self._deploy_revision(line, options - {"source"})
@@ -228,10 +229,12 @@ class _Hints:
             return None
         return self._operate(line, operation)
 
-    def _at_paused_commit(self, line: CommandLine, options: set[str]) -> str | None:
+    def _at_kept_commit(self, line: CommandLine, options: set[str]) -> str | None:
         if line.name == "reconcile" and line.has("reapply"):
-            # Only workflows that obey a pause reapply from its commit.
-            return None if self.context.ignores_pauses else self._operate(line, "reapply")
+            # Only workflows that obey a pause reapply from that commit.
+            return (
+                None if self.context.ignores_pauses else self._matching_operation(line, options.difference(_JOB_FILES))
+            )
         if self.context.chosen_revisions:
             return self._deploy_revision(line, options)
         if line.is_for_review:

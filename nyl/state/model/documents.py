@@ -434,6 +434,8 @@ class SourceOverride(Document, frozen=True):
     ordinary_commit: str | None = None
     pause: Pause | None = None
     extra: Data = {}
+    partial: bool | None = None
+    """Whether the run left out changes of that commit, as --unit can. None during a pause, or if 0.7.0 wrote it."""
 
 
 class EnvironmentRecord(Document, frozen=True):

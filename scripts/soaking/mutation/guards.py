@@ -51,7 +51,8 @@ GUARDS: dict[str, str] = {
     # Stalled transfers
     "git/remote/stalls": "",
     # Rollbacks
-    "rules/pauses": "pause_warning resume_step keeping_rollback",
+    "rules/pauses": "pause_warning resume_step",
+    "rules/repairs": "keeping_version",
     "run/pauses": "plan_warnings",
     "rules/rollbacks": "",
     "rules/lost_resources": "",

@@ -13,6 +13,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.project.resources import EnvironmentSource
+from nyl.state.model.documents import EnvironmentRecord, Pause, SourceOverride
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import (
     COMMAND,
@@ -81,11 +82,22 @@ def ran_with(version, name="db", **fields):
 class Run:
     """A run of units that receive the secret `token`."""
 
-    def __init__(self, workspace, *recorded, units=None, source=None, base_branch=None, driver=COMMAND, follows=None):
+    def __init__(
+        self,
+        workspace,
+        *recorded,
+        units=None,
+        source=None,
+        base_branch=None,
+        driver=COMMAND,
+        follows=None,
+        override=None,
+    ):
         declared = [reader()] if units is None else units
         dev = replace(environment(), source=follows or EnvironmentSource())
         self._prepared = prepared(source or Source(workspace.head), *declared, declared=dev, driver=driver)
-        self._state = snapshot(*recorded)
+        record = override and EnvironmentRecord("dev", override.source_commit, (), {}, override=override)
+        self._state = snapshot(*recorded, environment_record=record)
         invocation = SimpleNamespace(workspace=workspace, base_branch=base_branch)
         self.rotations = Rotations(invocation, self._prepared, self._state)
 
@@ -350,3 +362,36 @@ def test_the_advice_selects_a_failed_unit_that_blocks_the_rotation(checkout):
     units = [reader(), reader("web", "db")]
     run = Run(checkout("new"), failed_after("db", NEW), ran_with(OLD, "web"), units=units)
     assert "--unit db --unit web --reapply" in nyl_commands(run.plan())[0]
+
+
+HOTFIX = SourceOverride("hotfix", partial=False)
+PAUSE = Pause("run", "operator", NOW, removed_commit="v2", restored_commit="v1", current_commit="v1")
+
+
+@table(
+    "override, redeploy, options",
+    {
+        "a hotfix": (HOTFIX, True, " --source hotfix"),
+        "without redeploy": (HOTFIX, False, " --unit db --reapply --reason rotation --source hotfix"),
+        "a partial hotfix": (replace(HOTFIX, partial=True), True, ""),
+        "a rollback": (SourceOverride("v1", pause=PAUSE), True, " --source v1 --no-destroy"),
+        "a partial rollback": (SourceOverride("v1", pause=replace(PAUSE, current_commit=None)), True, ""),
+    },
+)
+def test_a_proposed_rotation_keeps_the_deployed_version(commits, checkout, override, redeploy, options):
+    workspace = checkout("new", main="old", redeploy=redeploy)
+    source = Source(commits["old"])
+    run = Run(workspace, ran_with(OLD), source=source, base_branch="main", follows=PROMOTED, override=override)
+    assert nyl_commands(run.plan(DecisionStatus.READY, key="changed")) == [f"nyl reconcile -e dev{options}"]
+
+
+def test_a_run_that_replaces_a_hotfix_does_not_advise_returning_to_it(checkout):
+    (warning,) = Run(checkout("new"), ran_with(OLD), follows=PROMOTED, override=HOTFIX).plan()
+    assert "--source" not in warning.fix
+
+
+def test_a_rotation_does_not_repeat_a_forward_only_unit_that_a_hotfix_skipped(checkout):
+    units = [reader(forwardOnly=True)]
+    workspace = checkout("new", main="old")
+    run = Run(workspace, ran_with(OLD), units=units, base_branch="main", follows=PROMOTED, override=HOTFIX)
+    assert run.plan(DecisionStatus.BLOCKED, kept_commit="v2") == []

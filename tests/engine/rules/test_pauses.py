@@ -1,4 +1,4 @@
-"""Which deployments start, keep and end a pause."""
+"""Which deployments start, keep and end a pause, and which version a repair keeps."""
 
 from types import SimpleNamespace
 
@@ -9,18 +9,23 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, command
 from nyl.engine.rules.pauses import (
+    AFTER_PAUSE,
     Move,
     SourcePosition,
+    deferred,
     is_overtaken,
     is_rolled_back,
-    keeping_rollback,
     override_after,
     resume_step,
     stops_job,
 )
+from nyl.engine.rules.repairs import keeping_version, kept_hotfix, kept_version
 from nyl.project.resources import EnvironmentSource
+from nyl.state.model.documents import SourceOverride
 
 PARENTS = {"v2": "v1", "v3": "v2", "v4": "v3", "hotfix": "v1", "feature": "v4"}
+FOLLOWING = SimpleNamespace(name="dev", source=EnvironmentSource())
+PROMOTED = SimpleNamespace(name="dev", source=EnvironmentSource(promotion_path="release"))
 
 
 class Ancestry:
@@ -30,8 +35,11 @@ class Ancestry:
     def is_merged(self, commit):
         return commit.startswith("v")
 
+    def is_tip(self, commit):
+        return commit == "v4"
 
-def pause_after(history):
+
+def position_after(history):
     """Play steps such as `v1:source:unit`. Each run is named after its index, and follows a promotion."""
     position = SourcePosition()
     for index, step in enumerate(history.split()):
@@ -39,7 +47,11 @@ def pause_after(history):
         flags = {"is_chosen": "source" in options, "is_pinned": "pin" in options, "is_partial": "unit" in options}
         move = Move(commit, str(index), "operator", Instant(0), promotion_sequence=index, **flags)
         position = SourcePosition(commit, override_after(position, move, Ancestry()))
-    return position.pause
+    return position
+
+
+def pause_after(history):
+    return position_after(history).pause
 
 
 CASES = {
@@ -67,6 +79,12 @@ CASES = {
     "hotfix": ("v3 hotfix:source", None),
     "feature branch": ("v4 feature:source", None),
     "return from a feature branch": ("v4 feature:source v4:source", None),
+    "return from a checked-out branch": ("v4 feature v4:source", None),
+    "rollback from a checked-out branch": ("v4 feature v3:source", ("2", "feature", "v3", "v3")),
+    "rollback after that return": ("v4 feature v4:source v3:source", ("3", "v4", "v3", "v3")),
+    "tip after a branch's rollback": ("v4 feature v3:source v4", None),
+    "chosen tip after a branch's rollback": ("v4 feature v3:source v4:source", None),
+    "chosen fix behind the tip": ("v2 v1:source v3:source", None),
     "no ordinary deployment": ("v3:source v2:source", None),
 }
 
@@ -118,7 +136,36 @@ def test_a_rollback_removes_every_later_commit_of_the_branch(restored, kept):
 def test_a_repair_keeps_the_rollback(rollback, recorded, fix):
     repair = Diagnostic(Code.UNIT_FAILED, "", Sentence(command("reconcile", "dev")), unit="app")
     documents = {"app": SimpleNamespace(source_commit=recorded)}
-    assert keeping_rollback(repair, "dev", pause_after(f"v3 {rollback}"), documents).fix == fix
+    kept = keeping_version(repair, FOLLOWING, position_after(f"v3 {rollback}").override, documents)
+    assert kept.fix == fix
+    assert (deferred(kept, "dev").fix, deferred(repair, "dev").fix) == (fix, AFTER_PAUSE)
+
+
+@pytest.mark.parametrize(
+    ("environment", "history", "expected"),
+    [
+        (PROMOTED, "v1:pin hotfix:source", "hotfix"),
+        (PROMOTED, "v1:pin hotfix:source hotfix:source:unit", "hotfix"),
+        (PROMOTED, "v1:pin hotfix:source:unit hotfix:source", "hotfix"),
+        (PROMOTED, "v1:pin v1:source:unit", None),
+        (PROMOTED, "v1:pin v2:source:unit", None),
+        (PROMOTED, "v1:pin v2:source:unit v2:source:unit", None),
+        (PROMOTED, "v1:pin hotfix:source v2:source:unit", None),
+        (PROMOTED, "v1:pin hotfix:source v2:pin", None),
+        (PROMOTED, "v2:pin v1:source", None),
+        (FOLLOWING, "v1 hotfix:source", None),
+    ],
+)
+def test_a_repair_keeps_only_the_complete_hotfix_of_a_promoted_environment(environment, history, expected):
+    assert kept_hotfix(environment, position_after(history).override) == expected
+
+
+def test_an_override_without_partial_is_kept_only_for_the_units_that_ran_from_it():
+    override = SourceOverride("hotfix", "v1")
+    kept = kept_version(PROMOTED, override, SimpleNamespace(source_commit="hotfix"))
+    assert (kept.commit, kept.is_complete) == ("hotfix", False)
+    assert kept_version(PROMOTED, override, SimpleNamespace(source_commit="v1")) is None
+    assert kept_version(PROMOTED, override) is None
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,73 @@
+"""Choose the commit for a repair: correcting drift, deploying a rotated secret, or the operation `reapply`.
+
+Suppose that v1 is promoted, and a person deploys a hotfix with `--source`. A plain reconcile would repair a drifted
+database, but also return every other unit to v1. A repair therefore uses the hotfix, or after a rollback, its commit.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import Sentence
+from nyl.core.structs import replace
+from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.project.resources import Environment
+from nyl.state.model.documents import DesiredUnit, SourceOverride
+
+
+class KeptVersion(Struct, frozen=True):
+    """A commit that a person has deployed instead of the environment's source."""
+
+    commit: str
+    is_paused: bool
+    is_complete: bool
+    """Whether it applies to every unit. Otherwise, a repair must select its unit."""
+
+
+def kept_version(
+    environment: Environment, override: SourceOverride | None, unit: DesiredUnit | None = None
+) -> KeptVersion | None:
+    """Return the version from which a repair runs, or None if it uses the environment's source."""
+    if override is None:
+        return None
+    pause = override.pause
+    if pause is not None:
+        if pause.current_commit is not None:
+            return KeptVersion(pause.current_commit, is_paused=True, is_complete=True)
+        commit = unit.source_commit if unit else pause.restored_commit
+        return KeptVersion(commit, is_paused=True, is_complete=False)
+    # Squashing a hotfix into a followed branch causes no run, so its record can outlast its commit.
+    if not environment.source.promotion_path:
+        return None
+    # The units that --unit left out would get a version that was never promoted.
+    if override.partial:
+        return None
+    # 0.7.0 did not record `partial`, so its commit is known to be deployed only for the units that ran from it.
+    is_complete = override.partial is not None
+    has_run = unit is not None and unit.source_commit == override.source_commit
+    if is_complete or has_run:
+        return KeptVersion(override.source_commit, is_paused=False, is_complete=is_complete)
+    return None
+
+
+def kept_hotfix(environment: Environment, override: SourceOverride | None) -> str | None:
+    """Return the commit that repairs keep in an environment that is not paused."""
+    kept = kept_version(environment, override)
+    return None if kept is None or kept.is_paused else kept.commit
+
+
+def keeping_version(
+    repair: Diagnostic, environment: Environment, override: SourceOverride | None, recorded: Mapping[str, DesiredUnit]
+) -> Diagnostic:
+    """Make the commands in a fix use the kept version, if there is one."""
+    kept = kept_version(environment, override, recorded.get(repair.unit or ""))
+    if kept is None:
+        return repair
+    commit = kept.commit[:12]
+    options = RunOptions(commit, has_units=not kept.is_complete, no_destroy=kept.is_paused)
+    [changed] = with_run_options([repair], environment.name, options)
+    # A pause has its own alert.
+    if kept.is_paused or changed.fix == repair.fix:
+        return changed
+    return replace(changed, fix=Sentence(changed.fix, f"; this keeps the hotfix {commit}"))
