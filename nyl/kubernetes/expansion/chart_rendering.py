@@ -27,6 +27,7 @@ from nyl.core.structs import replace
 from nyl.kubernetes.expansion.capabilities import declare_fix, is_recorded, probe_action, reported_api
 from nyl.kubernetes.expansion.helm import Helm
 from nyl.kubernetes.expansion.local_charts import ChartContent, packed_subchart, unpacked
+from nyl.kubernetes.expansion.ordering import in_stable_order
 from nyl.kubernetes.model.manifests import KEEP_LIVE_SECRET, Manifest
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
@@ -268,7 +269,7 @@ def reverse_map_order(text: str) -> str:
 def stable_objects(
     call: ChartCall, renders: Sequence[Sequence[Manifest]], warnings: list[Diagnostic]
 ) -> Sequence[Manifest]:
-    """Return the first render, without its test hooks if they vary. Raises NYL-CHART-UNSTABLE if other objects do."""
+    """Return the objects, without the test hooks if those vary. Raises NYL-CHART-UNSTABLE if other objects do."""
     if len(renders) == 1:
         return renders[0]
     objects = [{json.dumps(manifest.value): manifest for manifest in render} for render in renders]
@@ -281,10 +282,10 @@ def stable_objects(
     if templates := {manifest.helm_source or manifest.value["kind"] for manifest in varying if not _is_test(manifest)}:
         raise _unstable(call, sorted(templates))
     if not varying:
-        return renders[0]
+        return in_stable_order(renders)
     problem = f"{call.title}: the chart's test hooks are omitted, because they render differently each time"
     warnings.append(varying[0].warning(problem, "to silence this warning, delete them with `spec.patches`"))
-    return [manifest for manifest in renders[0] if not _is_test(manifest)]
+    return in_stable_order([[manifest for manifest in render if not _is_test(manifest)] for render in renders])
 
 
 def renderings_to_compare(content: ChartContent, values: Mapping[str, Any]) -> int:

@@ -20,6 +20,7 @@ from nyl.kubernetes.expansion.helm import Helm, helm_manifests, remote_manifests
 from nyl.kubernetes.expansion.kustomize import Kustomize, KustomizeInput, apply_patches, inherit_metadata
 from nyl.kubernetes.expansion.kustomize_charts import KustomizeCharts
 from nyl.kubernetes.expansion.local_charts import ChartContent
+from nyl.kubernetes.expansion.ordering import without_repeated_crds
 from nyl.kubernetes.expansion.references import (
     ChartReference,
     ChartUse,
@@ -213,7 +214,7 @@ class Expander:
             self._patch(helm_manifests(output, template, use.title, warnings), template, use, context)
             for output in self._render(call, warnings)
         ]
-        objects = stable_objects(call, renders, warnings)
+        objects = without_repeated_crds(stable_objects(call, renders, warnings))
         return _Part(use.title, objects, reader.sources, chart.folders, chart.artifacts, warnings, reader.links)
 
     def _render(self, call: ChartCall, warnings: list[Diagnostic]) -> list[bytes]:

@@ -32,6 +32,8 @@ _UNREACHABLE_PROXY = "127.0.0.1:9"
 _GO_GC = {"GOGC": "400"}
 """Helm is short-lived and otherwise spends a fifth of its time in garbage collection."""
 _SOURCE = re.compile(r"^---\n# Source: (.*)$", re.MULTILINE)
+_REPEATED_MARKER = re.compile(r"^(---\n# Source: .*\n)---(?=\s)", re.MULTILINE)
+"""If a template has two document markers in a row, Helm prints the second between its comment and the object."""
 
 
 class HelmAnswer(Struct, frozen=True):
@@ -144,7 +146,7 @@ def helm_manifests(
     output: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
 ) -> list[Manifest]:
     """Parse a tool's output. Objects inherit the provenance and location of `template`. Raises NYL-YAML-INVALID."""
-    text = output.decode("utf-8", errors="replace")
+    text = _REPEATED_MARKER.sub(r"\1", output.decode("utf-8", errors="replace"))
     try:
         return _parse(text, template, title, warnings)
     except SopsEncrypted:

@@ -42,6 +42,7 @@ _TYPES: dict[str, tuple[type, ...]] = {
 ALIAS_LIMIT = 1_000_000
 """Extra nodes that aliases may add. Without aliases, a file has at most one node per two characters."""
 _SOURCE = "# Source: "
+_MARKER = re.compile(r"---(?:\s+#.*|\s*)")
 _VERSION = re.compile(r"[^/\s]+(?:/[^/\s]+)?")
 _TYPE = frozenset({"apiVersion", "kind"})
 
@@ -233,14 +234,23 @@ def _check(value: Any, location: Location) -> None:
 
 
 def _helm_source(lines: list[str], line: int) -> str | None:
-    """Find Helm's source comment between the document marker and the content at `line`."""
+    """Find Helm's source comment for the content at `line`.
+
+    The comment can be in an empty document above it, as when a CRD's file starts with a license and a marker.
+    """
     source = None
+    is_own_document = True
     for number in range(line - 2, -1, -1):
         text = lines[number]
         if text.startswith(_SOURCE):
             source = text.removeprefix(_SOURCE).strip()
+        elif _MARKER.fullmatch(text):
+            if source is not None:
+                return source
+            is_own_document = False
         elif text.strip() and not text.lstrip().startswith("#"):
-            break
+            # A comment at the end of the previous object belongs to that object.
+            return source if is_own_document else None
     return source
 
 

@@ -222,6 +222,15 @@ def test_random_values_passed_to_tpl_are_rejected(tmp_path: Path, source: str) -
         expand(tmp_path, below("charts/web", files), helm_chart("web"))
 
 
+@pytest.mark.tools
+def test_a_value_that_depends_on_the_order_of_keys_is_rejected_instead_of_sorted(tmp_path: Path) -> None:
+    # Go's order cannot be seeded. With this many keys, five renders practically never agree.
+    values = {"many": {f"k{number}": number for number in range(500)}}
+    files = below("charts/web", chart("{{ .Values.many | keys | first }}"))
+    with pytest.raises(NylError, match="NYL-CHART-UNSTABLE"):
+        expand(tmp_path, files, helm_chart("web", values=values))
+
+
 # Schemas that refer to a URL.
 
 

@@ -142,6 +142,18 @@ def test_the_source_that_helm_notes_above_a_document_is_kept() -> None:
     assert sources == ["c/templates/a.yaml", "c/templates/b.yaml", None, None, "c/d.yaml"]
 
 
+@pytest.mark.parametrize(
+    "header",
+    [
+        "# Source: a\n---\n",
+        "---\n# Source: a\n# License\n\n--- # x\n---  \r\n# more\n",
+        "---\n# Source: empty\n---\n# Source: a\n",
+    ],
+)
+def test_an_empty_document_passes_its_source_to_an_object_without_one(header: str) -> None:
+    assert [each.helm_source for each in read_manifests(f"{header}{_HEAD}---\n{_HEAD}", "f.yaml")] == ["a", None]
+
+
 def test_lists_become_their_objects() -> None:
     text = """# Source: c/list.yaml
 apiVersion: v1
