@@ -17,7 +17,7 @@ from pathlib import Path
 from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
 from scripts.benchmarks.commands import commands
-from scripts.benchmarks.images import images
+from scripts.benchmarks.images import image_plans, images
 from scripts.benchmarks.installs import ROOT, install_nyl
 from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
 from scripts.benchmarks.memory import memory
@@ -211,6 +211,7 @@ PAGE: _Groups = {
     "pull-request": pull_request,
     "action-install": action_install,
     "commands": commands,
+    "image-plans": image_plans,
     "workflows": workflow_counts,
     "network": network,
     "previews": previews,

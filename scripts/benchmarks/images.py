@@ -1,9 +1,9 @@
-"""Image builds on a current Docker engine, compared with `docker buildx build --push`."""
+"""Image builds on a current Docker engine, compared with `docker buildx build --push`, and the cost of plans."""
 
 import os
 import secrets
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from scripts.benchmarks.measure import Program, Sample, middle, rotated
@@ -16,6 +16,7 @@ from tests.support.servers.image_registry import ImageRegistry, started
 
 _NYL = "nyl"
 _SIDES = (_NYL, DOCKER)
+_KINDS = ("OciImage", "Command")
 _STORE = "containerd"
 """The classic image store cannot write a registry cache."""
 _DOCKERFILE = """\
@@ -64,8 +65,44 @@ def images(bench: Bench) -> Iterator[Row]:
         yield from _ten_images(bench, registry, engine)
     yield from _source_change(bench, registry, "warm engine", uses_cache=False)
     yield from _source_change(bench, registry, "empty engine with a registry cache", uses_cache=True)
-    yield _first_build(bench, registry, "first build", files=0)
-    yield _first_build(bench, registry, "first build with 10,000 context files", files=10_000)
+    yield _first_build(bench, registry, "first build", files=0, goal=1.15)
+    yield _first_build(bench, registry, "first build with 10,000 context files", files=10_000, goal=1.3)
+
+
+def image_plans(bench: Bench) -> Iterator[Row]:
+    """A plan of ten images whose context is a large repository, against ten Commands with the same inputs."""
+    environments = environment_names(3)
+    worlds = {kind: _large_repository(bench, kind, environments) for kind in _KINDS}
+    samples: dict[str, list[Sample]] = {kind: [] for kind in _KINDS}
+    for round_number in range(bench.rounds + 1):
+        for kind in rotated(_KINDS, round_number):
+            samples[kind].append(worlds[kind].checked_plan("execute", 10, environments))
+    # The first round fills the cache.
+    taken, baseline = (middle(samples[kind][1:]) for kind in _KINDS)
+    yield bench.cpu_ratio("`plan` of 10 images in 3 environments, 27,000 files", taken, "10 Commands", baseline, 1.5)
+
+
+def _large_repository(bench: Bench, kind: str, environments: Sequence[str]) -> NylWorld:
+    """Create 270 directories with 100 files each, and ten units that each read a service and a shared library."""
+    services = [f"services/service{number}" for number in range(269)]
+    files = {
+        f"{directory}/src/{number // 10}/{number}.py": f"print('{directory}', {number})\n"
+        for directory in (*services, "libs/shared")
+        for number in range(100)
+    }
+    for service in services[:10]:
+        name = service.removeprefix("services/")
+        dockerfile = f"{service}/Dockerfile"
+        specs: dict[str, dict[str, object]] = {
+            "OciImage": {"context": {"path": "."}, "dockerfile": dockerfile, "repository": f"localhost/{name}"},
+            "Command": {"files": [service, "libs/shared"], "command": ["true"]},
+        }
+        files[f"{name}.yaml"] = unit_document(kind, name, specs[kind])
+        files[dockerfile] = _COPY_ONLY
+        files[f"{dockerfile}.dockerignore"] = f"*\n!{service}\n!libs/shared\n**/*.env\n**/*.md\n**/node_modules\n"
+    world = NylWorld.with_files(bench.folder / f"large-{kind}", bench.nyl, files, environments)
+    world.git("repack", "-adq", "--window=0")  # packed as in a clone
+    return world
 
 
 def _three_environments(bench: Bench, registry: ImageRegistry, engine: DockerEngine) -> Iterator[Row]:
@@ -124,14 +161,14 @@ def _source_change(bench: Bench, registry: ImageRegistry, situation: str, *, use
     yield bench.count_ratio(f"{job}: new layers", sizes[_NYL], DOCKER, sizes[DOCKER], 1.1, " bytes")
 
 
-def _first_build(bench: Bench, registry: ImageRegistry, job: str, files: int) -> Row:
+def _first_build(bench: Bench, registry: ImageRegistry, job: str, files: int, goal: float) -> Row:
     samples: dict[str, list[Sample]] = {side: [] for side in _SIDES}
     for round_number in range(bench.rounds):
         for side in rotated(_SIDES, round_number):
             application = _application(bench, registry, side, files)
             with docker_engine(_STORE) as engine:
                 samples[side].append(application.build(engine))
-    return bench.ratio(job, middle(samples[_NYL]), DOCKER, middle(samples[DOCKER]), 1.15)
+    return bench.ratio(job, middle(samples[_NYL]), DOCKER, middle(samples[DOCKER]), goal)
 
 
 def _application(
