@@ -1,6 +1,5 @@
 """Builds that need a current Docker. pytest collects this file only for `scripts/soak images`."""
 
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ import yaml
 
 from scripts.soaking.releases import installed
 from tests.support.manual import code_block
+from tests.support.process.processes import Invocation, run_nyl
 from tests.support.servers.base_image import push_shell_image
 from tests.support.servers.docker_engine import STORE, DockerEngine, docker_engine
 from tests.support.servers.image_registry import image_registry, started
@@ -47,6 +47,11 @@ class Shop(World):
         self.reconcile("-e", environment, *options)
         query = ("get", "artifact", "web/image", "--pointer", "/digest", "--allow-stale")
         return self.nyl(*query, "-e", environment).stdout.strip()
+
+    def run_version(self, version: str, *arguments: str) -> Invocation:
+        """Run a command with an earlier release of nyl."""
+        program = installed(version) / ".venv/bin/nyl"
+        return run_nyl(program, arguments, cwd=self.project, environ=self.environ, exits=(0,))
 
     def release(self, text: str) -> list[str]:
         """Deploy a new source file to `dev`, and return the image's layers."""
@@ -180,8 +185,7 @@ def test_the_guides_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
 def test_an_upgrade_builds_nothing_and_a_rollback_deploys_the_earlier_digest(shop: Shop, engine: DockerEngine) -> None:
     def run_release(*arguments: str) -> None:
         engine.docker("system", "prune", "--all", "--force")
-        program = installed("0.6.0") / ".venv/bin/nyl"
-        subprocess.run([program, *arguments], cwd=shop.project, env=shop.environ, check=True)
+        shop.run_version("0.6.0", *arguments)
 
     shop.image(tags=[NAME]).environment("prod").commit()
     run_release("state", "init", "--all")
@@ -197,3 +201,22 @@ def test_an_upgrade_builds_nothing_and_a_rollback_deploys_the_earlier_digest(sho
     for environment, digest in earlier.items():
         assert shop.reconcile("-e", environment).verdicts(environment) == {"web": "current"}
         assert shop.deploy(environment, "--source", "v1") == digest == shop.registry.digest(shop.name, environment)
+
+
+def test_0_7_0_shares_a_state_with_earlier_tags(shop: Shop) -> None:
+    def reconcile_with_0_7_0() -> set[str]:
+        return set(shop.run_version("0.7.0", "reconcile", "-e", "dev", "-o", "json").verdicts().values())
+
+    shop.unit("deploy", values={"image": {"fromUnit": {"unit": "web", "artifact": "image", "pointer": "/reference"}}})
+    shop.image(tags=["1.0"]).write("web/main", "v1").commit()
+    shop.run_version("0.7.0", "state", "init", "--all")
+    assert reconcile_with_0_7_0() == {"executed"}
+    assert shop.reconcile().verdicts() == {"web": "current", "deploy": "current"}
+
+    shop.image(tags=["1.1"])
+    shop.release("v2")
+    query = ("get", "artifact", "web/image", "-e", "dev", "--pointer", "/earlierTags/0")
+    assert shop.run_version("0.7.0", *query).stdout.strip() == "1.0"
+    assert reconcile_with_0_7_0() == {"current"}
+    shop.change("v3")
+    assert reconcile_with_0_7_0() == {"executed"}

@@ -160,6 +160,54 @@ def test_environments_share_an_image_until_it_is_reapplied(built: World, registr
     assert registry.file_dates(repository(built), artifact(built)) == {2_000_000_000}
 
 
+def release(world: World, registry: ImageRegistry, *tags: str) -> str:
+    """Commit a new image with these tags."""
+    return image(world.write("web/main", " ".join(tags)), registry, tags=list(tags)).commit()
+
+
+def test_the_fix_after_a_rollback_moves_its_version_tag(built: World, registry: ImageRegistry) -> None:
+    good = release(built, registry, "1.0.1", "1.0")
+    built.initialise().reconcile()
+    release(built, registry, "1.1.0", "1.1")
+    built.reconcile()
+    built.reconcile("--source", good)
+    release(built, registry, "1.1.1", "1.1")
+    built.reconcile()
+    assert registry.digest(repository(built), "1.1") == artifact(built) != registry.digest(repository(built), "1.1.0")
+
+
+def test_removing_a_conflicting_tag_is_enough_to_deploy(built: World, registry: ImageRegistry) -> None:
+    name = repository(built)
+    registry.retag(name, "1.1", registry.put(name, "another tool's"))
+    release(built, registry, "1.1.0", "1.1")
+    built.initialise().reconcile(exits=3)
+    release(built, registry, "1.1.0")
+    built.reconcile()
+    assert registry.digest(name, "1.1.0") == artifact(built)
+
+
+@pytest.mark.long
+def test_earlier_tags_change_neither_a_consumers_key_nor_a_promoted_value(
+    built: World, registry: ImageRegistry
+) -> None:
+    whole = {"unit": "web", "artifact": "image"}
+    path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}, "values": {"image": {"select": whole}}}
+    built.write("path.yaml", declarations.resource("gitops.nyl/v1", "PromotionPath", "launch", path))
+    built.environment("prod", source={"fromPromotion": {"path": "launch"}})
+    release(built.unit("deploy", values={"image": {"fromUnit": whole}}), registry, "1.0")
+    built.initialise("dev", "prod").reconcile()
+    first = built.stored("observed/units/web/artifacts/image.yaml")
+    release(built, registry, "1.1")
+    built.reconcile("--unit", "web")
+    release(built, registry, "1.0")
+
+    assert built.reconcile().verdicts() == {"web": "executed", "deploy": "current"}
+    built.nyl("promote", "launch")
+
+    assert built.stored("observed/units/web/artifacts/image.yaml") == first | {"earlierTags": ["1.1"]}
+    assert built.stored("desired/promotions/launch.yaml", "desired", "prod")["values"]["image"]["value"] == first
+
+
 def test_renamed_image_is_not_rebuilt(built: World, registry: ImageRegistry) -> None:
     image(built, registry).initialise().reconcile()
     digest = artifact(built)
