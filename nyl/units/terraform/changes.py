@@ -9,6 +9,7 @@ import hashlib
 import json
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
@@ -150,7 +151,7 @@ def read_plan(
             dict(_known_outputs(plan.get("output_changes", {}))),
             hasher.resources(changed) | hasher.invocations(invocations),
             bool(outputs),
-            any(map(_is_removed, plan.get("output_changes", {}).values())),
+            any(map(_removes_output, plan.get("output_changes", {}).values())),
         )
         complete = plan.get("complete") is not False and not plan.get("deferred_changes")
         return ShownPlan(change, _read_declarations(plan), complete)
@@ -161,6 +162,21 @@ def read_plan(
 def is_supported_format(version: object) -> bool:
     """Return whether nyl can read a version of the JSON plan or UI format. A new major version is incompatible."""
     return str(version).partition(".")[0] in ("0", "1")
+
+
+def loses_key(before: Any, after: Any) -> bool:
+    """Return whether a value, or a key at any depth, is removed or becomes null.
+
+    A reader's `try()` or `lookup()` would then use its fallback. An unknown value is compared after the apply.
+    """
+    if before is None or after is _UNKNOWN:
+        return False
+    if isinstance(before, dict) and isinstance(after, dict):
+        return any(key not in after or loses_key(value, after[key]) for key, value in before.items())
+    if isinstance(before, list) and isinstance(after, list):
+        return any(loses_key(old, new) for old, new in _changed_items(before, after))
+    had_keys = isinstance(before, dict | list) and bool(before)
+    return had_keys or after is None
 
 
 def check_declarations(module: ModuleDeclarations, workdir: Workdir) -> None:
@@ -365,9 +381,21 @@ def _known_outputs(changes: Mapping[str, Mapping[str, Any]]) -> Iterator[tuple[s
             yield name, _with_floats(change.get("after"))
 
 
-def _is_removed(output: Mapping[str, Any]) -> bool:
-    """Return whether an output is deleted or becomes null. The state omits it in both cases."""
-    return output.get("before") is not None and output.get("after") is None and not output.get("after_unknown")
+def _removes_output(change: Mapping[str, Any]) -> bool:
+    after = _redact(_with_floats(change.get("after")), change.get("after_unknown"), sensitive=False)
+    return loses_key(_with_floats(change.get("before")), after)
+
+
+def _changed_items(before: list[Any], after: list[Any]) -> Iterator[tuple[Any, Any]]:
+    """Pair a list's changed maps and lists with their new versions, or with None. Unchanged items may have moved."""
+    new = [item for item in after if isinstance(item, dict | list)]
+    old = []
+    for item in before:
+        if item in new:
+            new.remove(item)
+        elif isinstance(item, dict | list):
+            old.append(item)
+    return zip_longest(old, new)
 
 
 def _is_marked(mask: Any) -> bool:

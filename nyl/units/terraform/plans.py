@@ -30,6 +30,7 @@ from nyl.units.terraform.changes import (
     ShownPlan,
     check_declarations,
     is_supported_format,
+    loses_key,
     read_plan,
     warn_withheld,
 )
@@ -274,7 +275,7 @@ def _keeps_outputs(before: PriorState | None, outputs: Mapping[str, Any] | None)
 def _removes_output(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
     if before is None or outputs is None:
         return False
-    return not before.outputs.keys() <= outputs.keys()
+    return loses_key(before.outputs, outputs)
 
 
 def plan_text(workdir: Workdir, plan: SavedPlan) -> str:

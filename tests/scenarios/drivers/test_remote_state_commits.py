@@ -177,16 +177,62 @@ def test_a_replacement_reaches_indirect_readers_through_a_root_without_changes(w
     assert executed(world, "-e", "dev") == {DB, APP}
 
 
-@pytest.mark.long
-def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_output(world):
-    rule = 'resource "terraform_data" "rule" { input = try(data.terraform_remote_state.r0.outputs.cidr, "any") }'
-    declare_root(declare_root(world, DNS, extra='output "cidr" { value = "a" }'), APP, DNS, extra=rule)
-    world.initialise("dev", "shared").reconcile(*BOTH)
-    write_root(world, DNS, extra='output "cidr" { value = "b" }').commit()
-    assert executed(world, *reviewed(world, *BOTH)) == {DNS, APP}
+def cidrs(entries, name="cidrs"):
+    return f'{server(1)}output "{name}" {{ value = {{ {entries} }} }}\n'
 
-    write_root(world, DNS, extra='output "range" { value = "b" }').commit()
-    assert world.reconcile(*reviewed(world, *BOTH), exits=2).verdicts("dev") == {"app": "awaiting-approval"}
+
+def deploy_reader_with_fallback(world):
+    office = 'try(data.terraform_remote_state.r0.outputs.cidrs.office, "0.0.0.0/0")'
+    declare_root(world, APP, DB, extra=f'resource "terraform_data" "rule" {{ input = {office} }}')
+    declare_root(world, DB, extra=cidrs('office = "a"')).initialise("dev").reconcile()
+
+
+@pytest.mark.long
+def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_key(world):
+    deploy_reader_with_fallback(world)
+    write_root(world, DB, extra=cidrs('office = "b", vpn = "c"')).commit()
+    assert executed(world, *reviewed(world, "-e", "dev")) == {DB, APP}
+
+    write_root(world, DB, extra=cidrs('hq = "b", vpn = "c"')).commit()
+    assert world.reconcile(*reviewed(world, "-e", "dev"), exits=2).verdicts()["app"] == "awaiting-approval"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("renamed", [cidrs('hq = "a"'), cidrs('office = "a"', "ranges")], ids=["key", "output"])
+def test_a_repeated_job_applies_no_fallback_for_a_rename_in_its_failed_apply(world, renamed):
+    deploy_reader_with_fallback(world)
+    repaired = world.tmp / "repaired"
+    failure = FAILURE.replace("server.id", f'server.id || fileexists("{repaired}")')
+    write_root(world, DB, extra=renamed + failure).commit()
+    arguments = reviewed(world, "-e", "dev")
+    world.reconcile(*arguments, exits=3)
+    outputs = json.loads(state_path(world, DB).read_text())["outputs"]
+    assert "office" not in outputs.get("cidrs", {}).get("value", {})
+
+    repaired.touch()
+    assert world.reconcile(*arguments, exits=2).verdicts() == {"db": "executed", "app": "awaiting-approval"}
+    assert "0.0.0.0/0" not in state_path(world, APP).read_text()
+
+
+@pytest.mark.long
+def test_a_reader_that_looks_up_servers_runs_after_one_is_deleted(world):
+    servers = world.tmp / "servers"
+    template = f"""
+        resource "terraform_data" "server" {{
+          for_each = toset(%s)
+          provisioner "local-exec" {{ command = "mkdir -p {servers}; touch {servers}/${{each.key}}" }}
+          provisioner "local-exec" {{
+            when    = destroy
+            command = "rm {servers}/${{each.key}}"
+          }}
+        }}
+        """
+    declare_root(world, APP, DB, extra=f'output "servers" {{ value = fileset("{servers}", "*") }}')
+    declare_root(world, DB, extra=template % '["a"]').initialise("dev").reconcile()
+    for names in ('["a", "b"]', '["b"]'):
+        write_root(world, DB, extra=template % names).commit()
+        world.reconcile()
+    assert json.loads(state_path(world, APP).read_text())["outputs"]["servers"]["value"] == ["b"]
 
 
 def write_chained(world, address, producer, tag, public, secret, generation, fails=False):

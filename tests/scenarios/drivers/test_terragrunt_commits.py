@@ -140,6 +140,21 @@ def test_a_reviewed_plan_deploys_a_new_output_to_a_dependent(world):
 
 
 @pytest.mark.long
+def test_a_reviewed_plan_does_not_cover_the_fallback_for_a_key_that_a_dependency_removes(world):
+    tools.tool("terragrunt"), tools.tool("tofu")
+    world.write("root.hcl", local_root(world.tmp))
+    world.write("module/main.tf", MODULE + 'output "cidrs" { value = { (var.value) = "10.1.0.0/16" } }')
+    declare(environments(world, "dev"), "dev/net", stack("office"))
+    app = stack('${lookup(dependency.net.outputs.cidrs, "office", "0.0.0.0/0")}', blocks=dependency("../net"))
+    declare(world, "dev/app", app).initialise("dev").reconcile()
+    declare(world, "dev/net", stack("hq")).commit()
+    plan = world.tmp / "plan.json"
+    plan.write_text(world.plan("--preview").stdout)
+
+    assert world.reconcile("--plan", plan, exits=2).verdicts() == {"net": "executed", "app": "awaiting-approval"}
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("consumer", ["dev", "prod"])
 def test_a_producer_is_torn_down_only_after_its_consumer_has_stopped_reading_it(world, consumer):
     tools.tool("terragrunt"), tools.tool("tofu")
