@@ -35,6 +35,7 @@ from nyl.units.terraform.terragrunt.checks import (
     shared_variables,
     spec_problems,
 )
+from nyl.units.terraform.terragrunt.errors import dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.withheld import STOPPING, options_in
 
@@ -152,15 +153,13 @@ class TerragruntSession:
         lines = result.last_lines
         starts = (index for index, line in enumerate(lines) if line.startswith(("Error: ", 'Hook "')))
         start = next(starts, len(lines) - 1)
-        detail = "\n".join(lines[start:])
+        cause = dependency_error(result.last_output.replace(f"{self._root}/", ""))
+        detail = "\n".join(cause or lines[start:])
         summary = detail.partition("\n")[0].removeprefix("Error: ").removeprefix("* ").rstrip(":")
         if location := re.search(r"^\s*on (.+? line \d+)[,:]", detail, re.MULTILINE):
             summary += f" ({location[1]})"
-        for each in self.config.dependencies:
-            if each.name and each.is_enabled and each.directory and not (self._root / each.directory).is_dir():
-                summary += f"; the `config_path` of dependency {each.name}, {each.directory}, does not exist"
-        if self.mocks.are_removed and re.search("dependency|outputs", detail):
-            summary += f"; {_NO_MOCKS}"
+        if self.mocks.are_removed and is_missing_output(detail):
+            summary = f"{summary.removesuffix('.')}; {_NO_MOCKS}"
         return TerraformError(f"terragrunt {command} exited with code {result.exit_code}: {summary}", detail=detail)
 
     def check_backend(self, record: Path, workspace: str) -> None:
