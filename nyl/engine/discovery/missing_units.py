@@ -46,7 +46,7 @@ def undeclared_directories(
         while directory not in declared:
             found = next(remaining, None)
             if found is None:
-                return not _is_in_other_project(project, tree, directory)
+                return not is_in_other_project(project, tree, directory)
             declared.add(found)
         return False
 
@@ -96,7 +96,8 @@ def _all_directories(
                     yield sources.directory_of(driver.source_analysis(spec).source, document.location)
 
 
-def _is_in_other_project(project: Project, tree: SourceTree, directory: str) -> bool:
+def is_in_other_project(project: Project, tree: SourceTree, directory: str) -> bool:
+    """Return whether the nearest nyl.toml belongs to another project."""
     path = PurePosixPath(directory)
     nearest = next((each for each in (path, *path.parents) if tree.is_file(str(each / FILE_NAME))), None)
     return nearest is not None and nearest != PurePosixPath(project.folder)

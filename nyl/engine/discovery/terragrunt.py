@@ -107,7 +107,7 @@ class TerragruntRoot(WrappedModule):
         if config.needs_values and not config.reads.tree.is_file(
             posixpath.join(config.directory, "terragrunt.values.hcl")
         ):
-            yield AdoptionProblem("The unit needs `values` from a Terragrunt stack file.", "delete the unit", True)
+            yield AdoptionProblem("The unit needs `values` from a Terragrunt stack file.", "keep it disabled", True)
         if config.blocks("exclude") and find_exclusion(config):
             problem = "The unit does not run while the condition of its `exclude` block is true."
             yield AdoptionProblem(problem, "check that it should be deployed")

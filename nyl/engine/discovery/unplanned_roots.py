@@ -12,7 +12,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
-from nyl.engine.discovery.missing_units import undeclared_directories
+from nyl.engine.discovery.missing_units import is_in_other_project, undeclared_directories
 from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.derived.sources import AnalyzedSources
 from nyl.engine.prepare.inputs import InputReader, select_inputs
@@ -24,6 +24,7 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
 from nyl.units.terraform.analysis.configuration import SUFFIXES
+from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE
 
 _CONFIGURATION = (*SUFFIXES, "terragrunt.hcl")
 _Files = Mapping[str, str]
@@ -69,6 +70,10 @@ class ChangedFiles:
         """Return a directory's changed files, without its subdirectories, which may be other roots."""
         return _differing(self._directory_files(directory, self.base), self._directory_files(directory, self.commit))
 
+    def named(self, name: str) -> set[str]:
+        """Return the added, edited and deleted files that have a name, in any directory."""
+        return _differing(self._named_files(name, self.base), self._named_files(name, self.commit))
+
     def of_unit(self, unit: RenderedUnit) -> set[str]:
         """Return a unit's changed input files. Raises NylError if the pull request lacks some of its inputs."""
         after = self._input_files(unit, self.commit)
@@ -86,6 +91,10 @@ class ChangedFiles:
         entries = self.workspace.listing(commit).under(directory)
         return {path: entry.oid for path, entry in entries if posixpath.dirname(path) == directory}
 
+    def _named_files(self, name: str, commit: str) -> _Files:
+        entries = self.workspace.listing(commit).ending_with([name])
+        return {path: entry.oid for path, entry in entries if posixpath.basename(path) == name}
+
     def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
         driver = self.workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
@@ -97,7 +106,7 @@ class ChangedFiles:
 
 
 def unplanned_root_warnings(changes: ChangedFiles, planned: Collection[str]) -> Iterator[Diagnostic]:
-    """Yield NYL-ROOT-UNPLANNED for each root that has changed and lacks an enabled unit.
+    """Yield NYL-ROOT-UNPLANNED for each root or stack file that has changed and lacks an enabled unit.
 
     `planned` are the environments of the plan that gets the warnings. Raises the errors of the changed project.
     """
@@ -120,6 +129,11 @@ def unplanned_root_warnings(changes: ChangedFiles, planned: Collection[str]) -> 
     for directory, location in sorted(undeclared_directories(workspace, project, tree, units).items()):
         if changes.in_directory(directory):
             yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
+
+    for path in sorted(_unplanned_stacks(project, changes)):
+        if not is_in_other_project(project, tree, posixpath.dirname(path)):
+            fix = "unless you commit the units that it generates, plan and apply it with Terragrunt or as a Command"
+            yield _warning(path, "Terragrunt stack files are not supported", fix, Location(path))
 
 
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
@@ -153,6 +167,21 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
+
+
+def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
+    """Return the changed stack files that are not an input of an enabled unit, such as a Command."""
+    changed = changes.named(STACK_FILE)
+    if not changed:
+        return changed
+    for environment in project.environments.values():
+        for unit in project.render_adding(environment, Problems()).units.values():
+            # A Terraform unit may have the file in its directory, but cannot deploy it.
+            if is_terraform(unit):
+                continue
+            with suppress(NylError):  # its plan reports the error
+                changed -= changes.of_unit(unit)
+    return changed
 
 
 def _instances(workspace: Workspace, sources: AnalyzedSources) -> Iterator[_Instance]:

@@ -8,6 +8,7 @@ from nyl.core.clock import SystemClock
 from nyl.engine.discovery.unplanned_roots import ChangedFiles, deleted_root_warnings, unplanned_root_warnings
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds.copies import copied
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
 ROOT = 'terraform {\n  backend "s3" {}\n}\nresource "terraform_data" "main" {}\n'
@@ -121,3 +122,18 @@ def test_a_root_that_no_environment_selects_gets_labels(world: World) -> None:
 def test_with_separate_plans_only_one_comment_names_a_root(world: World, planned: str, roots: list[str]) -> None:
     world.write("nyl.toml", "[github]\nseparate_plans = true\n").write("prod/net/outputs.tf", EDIT)
     assert list(warnings(world, (planned,))) == roots
+
+
+@pytest.mark.parametrize("directory", ["live", "dev/net"])
+def test_a_stack_file_is_named_when_it_is_added_or_deleted(world: World, directory: str) -> None:
+    stack = f"{directory}/terragrunt.stack.hcl"
+    assert list(warnings(world.write(stack, "unit {"))) == [stack]
+    assert warnings(world.write(f"{directory}/old.terragrunt.stack.hcl", EDIT)) == {}
+    assert list(warnings(world.remove(stack))) == [stack]
+
+
+def test_a_stack_that_a_command_or_another_project_deploys_is_not_named(world: World) -> None:
+    spec = {"files": ["live/**"], "command": ["terragrunt", "stack", "run", "apply"]}
+    world.write("units/live.yaml", resource("units.gitops.nyl/v1", "Command", "live", spec))
+    world.write("other/nyl.toml", "").write("other/terragrunt.stack.hcl", EDIT)
+    assert warnings(world.write("live/terragrunt.stack.hcl", EDIT)) == {}

@@ -13,7 +13,9 @@ from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.outcomes import Failed, Removed
 from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
 from nyl.units.terraform.analysis.terragrunt.inputs import discover_terragrunt_inputs
+from nyl.units.terraform.discovery import Role, classify_modules
 from nyl.units.terraform.terragrunt.checks import config_problems, withheld_by_terragrunt
+from nyl.units.terraform.terragrunt.errors import dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import without_mocks
 from nyl.units.terraform.terragrunt.relay import copy_plan, for_saved_plan, with_relative_paths
 from nyl.units.withheld import Start, UnitOperation
@@ -343,6 +345,37 @@ def test_a_file_that_cannot_be_parsed_is_one_warning() -> None:
     assert len(discover('include { path = "../a.hcl.json" }', {"live/a.hcl.json": '{"inputs": {}}'}).warnings) == 1
 
 
+@pytest.mark.parametrize(
+    ("source", "role"),
+    [
+        ('"../catalog/vpc"', Role.TERRAGRUNT),
+        ('"${get_repo_root()}/catalog//vpc/"', Role.TERRAGRUNT),
+        ('"${find_in_parent_folders("catalog")}/vpc"', Role.TERRAGRUNT),
+        ('"git::https://example.com/infra.git//catalog/vpc?ref=v1"', Role.TERRAGRUNT_UNIT),
+        ('"../catalog/${values.name}"', Role.TERRAGRUNT_UNIT),
+        ('"../catalog/vpc" {', Role.TERRAGRUNT_UNIT),
+        ("null", Role.TERRAGRUNT_UNIT),
+    ],
+)
+def test_a_local_template_of_a_stack_is_neither_a_unit_nor_a_root(source: str, role: Role) -> None:
+    stack = {"live/terragrunt.stack.hcl": f'unit "vpc" {{\nsource = {source}\n}}\n', UNIT: ""}
+    tree = tree_of({**stack, "catalog/vpc/terragrunt.hcl": "", "catalog/vpc/main.tf": LOCAL + SIZED})
+    assert classify_modules(tree) == {"catalog/vpc": role, "live/app": Role.TERRAGRUNT_UNIT}
+
+
+@pytest.mark.parametrize(
+    ("context", "expected"),
+    [('resolving dependency "net" outputs: ', 'resolving dependency "net" outputs'), ("", "reading dependency ../net")],
+)
+def test_a_denied_state_is_reported_instead_of_the_unknown_variable(context: str, expected: str) -> None:
+    lines = dependency_error(
+        '2 errors occurred:\n* terragrunt.hcl:6,5-15: Unknown variable; There is no variable named "dependency".\n'
+        f'* {context}Failed to execute "tofu init" in ../net/.terragrunt-cache/a/b\n  ╷\n  │ Error: invalid auth\n  ╵'
+    )
+    assert lines == [f"{expected}: invalid auth", "Error: invalid auth"]
+    assert not is_missing_output("\n".join(lines))
+
+
 class Terragrunt(Module):
     """The unit infra/db, with the directory infra/net as a possible dependency."""
 
@@ -393,6 +426,39 @@ def test_a_plan_may_use_mocks_but_an_apply_may_not(module: Terragrunt) -> None:
     module.apply_network()
     module.configure(dependency("skip_outputs = true") + USES_ID)
     assert "nyl never applies mocks" in module.failure()
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("inputs", [USES_ID, ""])
+def test_an_unreadable_state_is_reported_without_advice_on_mocks(module: Terragrunt, inputs: str) -> None:
+    module.network.write_text('{"version": 99}')
+    module.configure(dependency() + inputs)
+    message = module.failure()
+    assert "Unsupported state file format" in message
+    assert "mocks" not in message
+
+
+@pytest.mark.long
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("text", "cause", "advises"),
+    [
+        (dependency().replace("../net", "../gone") + USES_ID, "infra/gone does not exist", False),
+        (dependency().replace("../net", "../broken") + USES_ID, "infra/broken/terragrunt.hcl", False),
+        (dependency() + 'inputs = { size = { a = "dependency" }.b }', "Unsupported attribute", False),
+        (dependency() + terraform("before_hook", 'commands = ["plan"]', 'execute = ["ls", "outputs"]'), "Hook", False),
+        (dependency(ONLY_PLANS.replace("plan", "validate")) + USES_ID, "has not been applied", True),
+        (dependency() + USES_ID, "Unsupported attribute (infra/db/terragrunt.hcl line 9)", True),
+        ('dependency "net" { config_path = "../net" }\n' + USES_ID, "has not been applied", False),
+    ],
+    ids=["directory", "configuration", "typo", "hook", "unapplied", "mocks", "no mocks"],
+)
+def test_only_a_missing_output_gets_advice_on_mocks(module: Terragrunt, text: str, cause: str, advises: bool) -> None:
+    module.configure('locals { stage = get_env("STAGE") }', "broken")
+    module.configure(text)
+    message = module.failure()
+    assert cause in message
+    assert ("nyl never applies mocks" in message) is advises
 
 
 @pytest.mark.tools

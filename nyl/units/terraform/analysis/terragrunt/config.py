@@ -57,7 +57,13 @@ class Dependency(Struct, frozen=True):
 class TerragruntConfig:
     """The configuration of the unit in `directory`. `variable(name, default)` evaluates `get_env`."""
 
-    def __init__(self, tree: SourceTree, directory: str, variable: Callable[[str, Value], Value]) -> None:
+    def __init__(
+        self,
+        tree: SourceTree,
+        directory: str,
+        variable: Callable[[str, Value], Value],
+        names: Sequence[str] = UNIT_FILES,
+    ) -> None:
         self.directory = directory
         self.reads = FileReads(tree, directory, "tofu")
         self.variables: set[str] = set()
@@ -74,7 +80,7 @@ class TerragruntConfig:
         self.needs_values = False
         """Whether an expression refers to `values`, which a stack file supplies."""
         self._variable = variable
-        paths = [posixpath.join(directory, name) for name in UNIT_FILES]
+        paths = [posixpath.join(directory, name) for name in names]
         self.path = next(filter(tree.is_file, paths), paths[0])
         self.reads.add(self.path)
         self._unit = _File(self, self.path)
@@ -118,8 +124,11 @@ class TerragruntConfig:
 
     @property
     def sources(self) -> list[str]:
-        """The possible values of `terraform.source`. Local ones are absolute and have no `//`."""
-        source = self.setting("terraform", "source") or "."
+        """The possible values of `terraform.source`."""
+        return self.resolve_source(self.setting("terraform", "source") or ".")
+
+    def resolve_source(self, source: Value) -> list[str]:
+        """Return the possible values of a `source`. Local ones are absolute and have no `//`."""
         values = (_FILE_URL.sub("", each) if isinstance(each, str) else ANY for each in options(source))
         return [each if _REMOTE.search(each) else self.reads.absolute(each.partition("?")[0]) for each in values]
 

@@ -31,7 +31,8 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
         is_leaf = config.directory not in parents
         return config.path not in included and bool(is_leaf or config.includes or config.setting("terraform", "source"))
 
-    return sorted(config.directory for config in configs if is_unit(config))
+    templates = set(_stack_templates(tree, files))
+    return sorted(config.directory for config in configs if config.directory not in templates and is_unit(config))
 
 
 def stack_directories(files: Sequence[str]) -> list[str]:
@@ -40,9 +41,10 @@ def stack_directories(files: Sequence[str]) -> list[str]:
 
 
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
-    """Yield the directories of the local modules that Terragrunt runs."""
+    """Yield the directories of the local modules and stack templates that Terragrunt runs."""
     for config in _configs(tree, files):
-        yield from (tree.resolve(source[2:]).path for source in config.sources if source.startswith(CLONE))
+        yield from _local_directories(tree, config.sources)
+    yield from _stack_templates(tree, files)
 
 
 def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
@@ -51,6 +53,20 @@ def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
     texts = {text for file in parsed.values() for source in _sources(file) for text in _literals(source)}
     paths = (PurePosixPath(text.partition("?")[0].strip("/")).parts for text in texts)
     return {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
+
+
+def _stack_templates(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
+    """Yield the directories that stack files copy. Applying one in place would create its resources again."""
+    for directory in stack_directories(files):
+        stack = TerragruntConfig(tree, directory, lambda _, default: default, [STACK_FILE])
+        if stack.syntax_errors:
+            continue
+        for _, get in stack.blocks("unit"):
+            yield from _local_directories(tree, stack.resolve_source(get("source")))
+
+
+def _local_directories(tree: SourceTree, sources: Sequence[str]) -> Iterator[str | None]:
+    return (tree.resolve(source[2:]).path for source in sources if source.startswith(CLONE))
 
 
 def _grandparent(path: str) -> Sequence[PurePosixPath]:
