@@ -59,6 +59,7 @@ nav:
       - Plans on pull requests: integrations/github-pull-requests.md
       - Deploy from GitHub: integrations/github-deployments.md
       - Deploy after your tests: integrations/github-tests.md
+      - Security on GitHub: integrations/github-security.md
       - Other GitHub setups: integrations/github-setups.md
       - The GitHub Action: integrations/action.md
       - Notifications: integrations/notifications.md
