@@ -51,8 +51,8 @@ def deploy_roots(world):
     return states
 
 
-def readme_commands(start):
-    lines = (shlex.split(line, comments=True) for line in code_block("README.md", start).splitlines())
+def documented_commands(page, start):
+    lines = (shlex.split(line, comments=True) for line in code_block(page, start).splitlines())
     return [words[1:] for words in lines if words[0] == "nyl"]
 
 
@@ -68,7 +68,7 @@ def test_the_readme_leads_from_plans_to_deployments(world, github):
     [grants] = github.host.grants.values()
     grants[TOKEN] = "read"
 
-    discover, init = readme_commands("uv tool install git+")
+    discover, init = documented_commands("README.md", "uv tool install git+")
     world.nyl(*discover)
     world.nyl(*init, "--action", f"OWNER/nyl@{'a' * 40}")  # the default of an installation from that URL
     assert len(github_files(world.root)) == 2
@@ -91,8 +91,8 @@ def test_the_readme_leads_from_plans_to_deployments(world, github):
     assert not world.state_refs()
 
     world.git("reset", "--hard", "origin/main")
-    init, state_init = readme_commands("nyl init --github")
-    world.nyl(*init)
+    [state_init] = documented_commands("docs/integrations/github.md", "nyl state init")
+    world.nyl("init", "--github")
     [second] = new_comments(github)
     assert second.count(f"`nyl {shlex.join(state_init)}`") == 1
     world.nyl(*state_init)

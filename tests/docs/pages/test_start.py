@@ -33,14 +33,9 @@ touch migrations/002-orders.sql && git add -A && git commit -q -m 'Add orders'
 
 def test_readme_runs_only_the_new_migration(tmp_path: Path) -> None:
     tofu()
-    *_, declare, reconcile, _install_hook, _push = steps("README.md")
+    declare, reconcile, _install_hook, _push = steps("README.md")
     output = follow(tmp_path, declare, Step(_DEPLOY_AND_ADD_A_MIGRATION), reconcile)
     assert output.count("Migrating db.internal") == 2
-
-
-def test_readme_deploys_a_first_project(tmp_path: Path) -> None:
-    *first_project, _declare, _reconcile, _install_hook, _push = steps("README.md")
-    assert follow(tmp_path, *first_project).endswith("Hello, world!\n")
 
 
 def test_readme_quotes_the_tested_example_of_the_hook() -> None:
