@@ -254,6 +254,7 @@ def _read_lease(values: Plain) -> None:
 
 
 _RULES: dict[type, _Rules] = {
+    model.SourceOverride: _Rules(always=("partial",)),
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),
     model.Deletion: _Rules(defaults={"teardown": NODEFAULT}),
     model.Attempts: _Rules(always=("started",)),
