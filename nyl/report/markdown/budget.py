@@ -94,7 +94,7 @@ class Block(Struct, frozen=True, dict=True):
     shortens_well: bool = False
     """Whether the excerpt keeps the essentials. Such a block leaves space to the others, but is not displaced."""
     essentials: int = 0
-    """The bytes that such a block needs for them."""
+    """The bytes that such a block needs for its essentials."""
     shortened_as: Part = Part.SHORTENED
     """What the notice says that an excerpt omits."""
 

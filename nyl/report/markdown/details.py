@@ -138,7 +138,7 @@ def detail_blocks(outcome: Outcome, *others: Outcome, base_branch: str = "") -> 
             displays=details.displayed,
             excerpt=details.excerpt,
             shortens_well=plan is not None,
-            essentials=len(plan.summary) + len(plan.other_files) + plan.images_length if plan else 0,
+            essentials=len(plan.summary) + plan.images_length if plan else 0,
         )
         blocks.append(block)
     return blocks

@@ -95,7 +95,8 @@ class SectionedPlan(Struct, frozen=True):
 
     def _shortened_diffs(self, room: int) -> list[str]:
         workloads = _clipped(self.workloads)
-        objects = _clipped(self.objects)
+        # A clipped line rarely shows its change, so the diffs that can be read come first.
+        objects = _clipped(sorted(self.objects, key=lambda diff: bool(_LONG_LINE.search(diff))))
         definitions = _clipped(self.definitions)
         diffs = [*workloads, *objects, *definitions]
         shown = _fitted_workloads(workloads, room, longest=max(_LONG_WORKLOAD, _equal_share(diffs, room)))

@@ -167,8 +167,9 @@ def test_workloads_come_first_and_long_lines_take_no_space(upgrade) -> None:
     files = {f"web/configmap/{number}.yaml": dashboard for number in range(40)}
     files["web/deployment.apps/a.yaml"] = manifest("Deployment", settings("env", 100))
     files["web/prometheus/a.yaml"] = manifest("Prometheus", "image: prometheus:VERSION")
+    files["web/role/a.yaml"] = manifest("Role", settings("rule", 1))
     text = upgrade(files)
-    assert text.index("+image: prometheus:v2") < text.index("+env99") < text.index("+json")
+    assert text.index("+image: prometheus:v2") < text.index("+env99") < text.index("+rule0") < text.index("+json")
     assert "omitted …" not in text
 
 
