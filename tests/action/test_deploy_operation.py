@@ -78,6 +78,19 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
     assert (github.merge(), live(world)) == (True, "v2"), github.log
 
 
+def test_a_rollback_that_waits_does_not_deny_its_pause(world, github):
+    good = start(release(world.environment("production"), "v1", approval="manual"), "production")
+    release(world, "v2", approval="manual").commit()
+    world.reconcile("-e", "production", "--approve", "app")
+    assert not deploy(github, good)
+    assert "does not pause" not in summary(github)
+
+    world.reconcile("-e", "production", "--source", good, "--approve", "app")
+    world.unit("other")
+    assert github.propose(), github.log
+    assert "unless their environment is paused" in github.api.comments[-1].body
+
+
 def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     world.environment("production").unit("old", teardown=["true"])
     good = start(release(world, "v1", idempotent=True), "production")
@@ -93,7 +106,8 @@ def test_a_rollback_lasts_until_its_fix_is_approved(world, github):
     assert github.dispatch("nyl-operate", operation="reapply", environment="production", unit="app", reason="Rotate")
     assert live(world) == "v1"
 
-    assert result.count("`environment: production`") == 1
+    assert "`operation: reapply`, `environment: production`, `unit: <unit>`" in result
+    assert result.count("`environment: production`") == 2
     assert result.index("`old` will be torn down") < result.index("`digests:")
     [digest] = re.findall(r"`environment: production`, `digests: (old=\S+)`", result)
     assert github.dispatch("nyl-approve", environment="production", digests=digest), github.log

@@ -219,6 +219,9 @@ class Conclusion(Struct, frozen=True, dict=True):
         # A rollback that changes nothing starts no pause.
         if self.pausing.pause != snapshot.pause and not transition.empty:
             return True
+        # Repairs keep a hotfix only once it is recorded as complete.
+        if self.pausing.completes_override:
+            return True
         # The record would otherwise still name the hotfix that the promoted commit has replaced.
         if self._applied_sequence is not None and restores_promoted_commit(self.prepared, snapshot):
             return True

@@ -36,6 +36,14 @@ class PauseChange(Struct, frozen=True):
         return self.before.pause is not None and self.pause is None
 
     @property
+    def completes_override(self) -> bool:
+        """Whether the reconcile deploys all of the chosen commit that is already recorded, but not as complete."""
+        recorded = self.before.override
+        if recorded is None or self.override is None or recorded.source_commit != self.override.source_commit:
+            return False
+        return self.override.partial is False and recorded.partial is not False
+
+    @property
     def is_rollback(self) -> bool:
         """Whether the reconcile deploys its pause's restored commit."""
         override = self.override

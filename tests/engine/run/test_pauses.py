@@ -156,3 +156,22 @@ def test_a_unit_that_must_run_again_is_not_deployed_despite_its_receipt():
 def test_a_unit_that_a_rollback_skips_counts_as_deployed():
     skipped = Resolution(Decision(DecisionStatus.BLOCKED), kept_commit="v2")
     assert is_deployed(skipped, observed(receipt=receipt()))
+
+
+COMPLETE = SourceOverride("v1", partial=False)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "override", "completes"),
+    [
+        (SourceOverride("v1"), COMPLETE, True),
+        (SourceOverride("v1", partial=True), COMPLETE, True),
+        (SourceOverride("v2"), COMPLETE, False),
+        (COMPLETE, COMPLETE, False),
+        (ROLLBACK, ROLLBACK, False),
+        (None, COMPLETE, False),
+        (COMPLETE, None, False),
+    ],
+)
+def test_deploying_the_whole_commit_completes_its_override(recorded, override, completes):
+    assert PauseChange(SourcePosition(override=recorded), override).completes_override is completes

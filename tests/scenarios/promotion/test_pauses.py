@@ -142,3 +142,25 @@ def test_the_rollback_that_a_failed_run_prints_covers_the_units_that_it_selected
     [rollback] = world.reconcile(exits=3).environment()["incident"]["rollback"]
     world.forget().nyl(*rollback.split()[1:])
     assert sorted(world.ran()) == ["app", "other"]
+
+
+@pytest.mark.parametrize(("revision", "pauses"), [("main", False), ("main~1", True)])
+def test_returning_from_a_feature_branch_pauses_only_behind_the_tip(world, revision, pauses):
+    world.environment(allowUnprotectedSource=True).unit("app").initialise()
+    release(world, "v2")
+    world.git("checkout", "-b", "feature")
+    world.unit("app", script=": feature").commit(branch="feature")
+    world.reconcile()
+    world.git("checkout", "main")
+    world.reconcile("--source", revision)
+    assert bool(pause(world)) is pauses
+
+
+def test_a_rollback_to_the_tip_of_a_stale_clone_pauses(world):
+    world.environment().unit("app").initialise()
+    good = release(world, "v1")
+    release(world, "v2")
+    world.reconcile()
+    world.git("reset", "--hard", good)
+    world.git("update-ref", "refs/remotes/origin/main", good)
+    assert "NYL-ENVIRONMENT-PAUSED" in world.reconcile("--source", good).codes
