@@ -41,7 +41,8 @@ def test_the_tutorials_group_accepts_a_second_release(tmp_path: Path) -> None:
 def test_the_chart_renders_and_takes_the_patches(tmp_path: Path) -> None:
     helm()
     tool("kustomize")
-    patches = code_block("docs/kubernetes/charts.md", "spec:\n  patches:").removeprefix("spec:\n")
+    example = code_block("docs/kubernetes/charts.md", "spec:\n  patches:\n  - target: {kind: Deployment")
+    patches = example.removeprefix("spec:\n")
     release = "applications/example/web.yaml"
     printed = follow(
         tmp_path,
