@@ -138,6 +138,8 @@ class Gateway(Struct, frozen=True):
     start_git: Start = _start_at_once
     is_cancelled: Callable[[], bool] = lambda: False
     """Returns whether the command was cancelled, which stops its slow transfers."""
+    deadline: float | None = None
+    """The `time.monotonic` at which optional transfers are stopped. They are not retried."""
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str], calls: GitCalls | None = None) -> "Gateway":

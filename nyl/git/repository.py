@@ -107,7 +107,14 @@ class Repository:
 
     def with_gitpython(self) -> "Repository":
         """Return a copy that runs its commands through GitPython."""
-        copy = Repository(self._places, self.gateway.with_gitpython(), self.clock, self.on_wait)
+        return self._with_gateway(self.gateway.with_gitpython())
+
+    def with_deadline(self, deadline: float) -> "Repository":
+        """Return a copy whose transfers, and those of its mirrors, have one attempt that ends at a `time.monotonic`."""
+        return self._with_gateway(replace(self.gateway, deadline=deadline))
+
+    def _with_gateway(self, gateway: Gateway) -> "Repository":
+        copy = Repository(self._places, gateway, self.clock, self.on_wait)
         copy.signing = self.signing
         return copy
 

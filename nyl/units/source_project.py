@@ -72,6 +72,9 @@ class SourceProject:
     checked_out: Callable[[], "SourceProject | None"] = lambda: None
     """Returns the project at the working tree's commit, which can be newer than a promoted or recorded source."""
 
+    peek_publication: Callable[["Publication"], "PublishedFolder | None"] = lambda _: None
+    """Returns a target's published tree as the command first read it, or None if it is not available quickly."""
+
     @cached_property
     def session(self) -> "RenderSession":
         """The render session for the source commit."""

@@ -281,6 +281,7 @@ class SourceProjects:
             check_project=self._check_project,
             clock=self._workspace.clock,
             checked_out=partial(self._checked_out, scope),
+            peek_publication=self._peek_publication,
         )
 
     def _checked_out(self, scope: str | None) -> SourceProject | None:
@@ -311,6 +312,11 @@ class SourceProjects:
         from nyl.engine.prepare.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)
+
+    def _peek_publication(self, publication: "Publication") -> "PublishedFolder | None":
+        from nyl.engine.prepare.publications import peek_publication
+
+        return peek_publication(self._workspace, publication)
 
     def _branch_lock(self, publication: "Publication") -> Lock:
         from nyl.git.config import comparable_url

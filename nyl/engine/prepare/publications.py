@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
 from nyl.core.structs import replace
 from nyl.engine.prepare.project_identity import project_identity
@@ -12,6 +12,9 @@ from nyl.engine.prepare.workspace import Workspace, project_secrets
 from nyl.git.objects import ObjectReader
 from nyl.git.refs import full_ref
 from nyl.git.remote.mirrors import mirror, offline_mirror
+from nyl.git.remote.optional_fetches import FetchedBranch
+from nyl.git.remote.remotes import Remote
+from nyl.git.repository import checked_remote_name
 from nyl.git.updates import RefStore
 from nyl.git.worktree.status import Changed, worktree_changes
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
@@ -61,6 +64,19 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
     return read_head(place, reader)
 
 
+def peek_publication(workspace: Workspace, publication: Publication) -> PublishedFolder | None:
+    """Return a target's published tree for reading only, or None if its branch cannot be fetched quickly."""
+    if workspace.is_local:
+        return None
+    url = publication.repository.pushed_to if publication.repository else ""
+    ref = full_ref(publication.revision)
+    branch = workspace.optional_fetches.branch(url, ref, partial(_fetch_until, workspace, url, ref))
+    if branch is None:
+        return None
+    reader = ObjectReader(branch.refs.repository) if url else workspace.objects
+    return PublishedFolder(BranchPlace(branch.refs, ref, publication.prefix), reader, branch.commit, is_cached=True)
+
+
 def open_carry_files(workspace: Workspace) -> CarryFiles:
     """Open the working tree's carry files, which all sessions of an invocation share."""
     return CarryFiles(workspace.repository, workspace.root, workspace.project_folder)
@@ -88,6 +104,18 @@ def _refs(workspace: Workspace, publication: Publication, *, offline: bool) -> R
         return own_remote(workspace)
     find = offline_mirror if offline else mirror
     return find(workspace.repository, workspace.cache_folder, publication.repository.pushed_to)
+
+
+def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> FetchedBranch:
+    repository = workspace.repository.with_deadline(deadline)
+    refs: RefStore
+    if url:
+        refs = mirror(repository, workspace.cache_folder, url)
+    elif name := checked_remote_name(workspace.repository):
+        refs = Remote(repository, name)
+    else:
+        refs = own_remote(workspace)
+    return FetchedBranch(refs, BranchPlace(refs, ref, "").fetch_head())
 
 
 def _whole_worktree(workspace: Workspace) -> tuple[WorktreeTree, Mapping[str, Changed]]:

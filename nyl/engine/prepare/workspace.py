@@ -20,6 +20,7 @@ from nyl.engine.model.events import Listener, Step
 from nyl.engine.prepare.content import Content
 from nyl.git.config import Identity
 from nyl.git.objects import ObjectReader
+from nyl.git.remote.optional_fetches import OptionalFetches
 from nyl.git.remote.ref_search import WatchedRefs
 from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing
@@ -66,6 +67,7 @@ class Workspace:
         self.listener = listener
         self.kinds = DriverRegistry()
         self.objects = ObjectReader(repository)
+        self.optional_fetches = OptionalFetches()
         self.watched_refs = WatchedRefs()
         self.unconfirmed: dict[str, set[tuple[str, tuple[str, ...]]]] = {}
         """Per environment, the commits (with their revisions) that only cached refs have shown to be reachable."""

@@ -71,7 +71,8 @@ def run_network_command(
         repository.on_wait(f"could not {step.doing}; trying again in {seconds:g} s: {_reason(results[-1])}")
         repository.clock.sleep(seconds)
 
-    for _ in attempts(pause, _ATTEMPTS, NETWORK):
+    limit = _ATTEMPTS if repository.gateway.deadline is None else 1
+    for _ in attempts(pause, limit, NETWORK):
         if results and is_final(results[-1]):
             break
         results.append(run_network_command_once(repository, step))
@@ -91,6 +92,8 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
         return is_cancellable and gateway.is_cancelled() and time.monotonic() - began > _CANCEL_SECONDS
 
     def is_overdue() -> bool:
+        if gateway.deadline is not None:
+            return time.monotonic() > gateway.deadline
         return time.monotonic() - began > step.timeout and (gateway.is_cancelled() or not step.go_on())
 
     with _trace_directory(repository) as directory:

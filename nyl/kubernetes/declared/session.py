@@ -1,7 +1,7 @@
 """The source tree, caches and remote access used for rendering."""
 
 import posixpath
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from nyl.core.cache import Cache
 from nyl.core.process.cancellation import CancellationToken
 from nyl.git.repository import Repository
 from nyl.kubernetes.declared.declarations import Declarations
+from nyl.kubernetes.expansion.helm import helm_identity
 from nyl.kubernetes.inputs.sources import CarryFiles
 from nyl.kubernetes.sources.artifacts import Artifacts, CachedArtifacts, GitFiles
 from nyl.kubernetes.sources.filtered_files import rejecting_filtered
@@ -64,6 +65,8 @@ class RenderSession(Struct, frozen=True, dict=True):
     """Provides the credentials of chart repositories. Never visible to templates."""
     unfiltered: list[Unreadable] = field(default_factory=list)
     """The files that were read so far without their Git filter."""
+    known_versions: dict[str, str] = field(default_factory=dict)
+    """The versions of the tools that were queried so far."""
 
     def __post_init__(self) -> None:
         if isinstance(self.tree, CommitTree | WorktreeTree) and self.tree.before_read is None:
@@ -108,6 +111,10 @@ class RenderSession(Struct, frozen=True, dict=True):
     def vendor_folder(self) -> str:
         """The vendor directory, relative to the repository root."""
         return vendor_folder(self.tree.project_folder, self.project.config.vendor)
+
+    def versions_of(self, tools: Iterable[str]) -> dict[str, str]:
+        """Return each tool's `helm_identity`."""
+        return {name: helm_identity(self.environ, name, self.known_versions) for name in tools}
 
     def close(self) -> None:
         """Stop the Git processes that read other repositories. They restart on demand."""

@@ -51,6 +51,7 @@ class _Dependencies:
     artifacts: dict[str, str] = field(default_factory=dict)
     warnings: list[Diagnostic] = field(default_factory=list)
     links: dict[str, str] = field(default_factory=dict)
+    tools: set[str] = field(default_factory=set)
 
 
 class Expander:
@@ -66,12 +67,13 @@ class Expander:
         concurrency: int = 4,
         repositories: Mapping[str, HelmRepository] | None = None,
         secrets: SecretsProvider | None = None,
+        known_versions: dict[str, str] | None = None,
     ) -> None:
         self._scratch = _create_scratch()
-        helm = Helm(environ, self._scratch, cancellation)
+        helm = Helm(environ, self._scratch, cancellation, known_versions)
         downloads = Downloads(helm, git, self._scratch, ChartRepositories(helm, self._scratch, repositories, secrets))
         self._charts = Charts(artifacts, downloads)
-        self._kustomize = Kustomize(environ, self._scratch, cancellation, cache)
+        self._kustomize = Kustomize(environ, self._scratch, cancellation, cache, known_versions)
         self._new_input = partial(KustomizeInput, artifacts, git, downloads)
         self._renderer = ChartRenderer(helm, cache, self._scratch)
         self._pool = ThreadPoolExecutor(concurrency, thread_name_prefix="helm")
@@ -95,13 +97,15 @@ class Expander:
             jobs = {
                 index: self._pool.submit(self._expand_item, level[index], use, context) for index, use in uses.items()
             }
+            dependencies.tools.update(*map(_tools, uses.values()))
             level = self._next_level(level, jobs, dependencies)
         objects = tuple(item.manifest for item in level)
         sources = dict(sorted(dependencies.sources.items()))
         artifacts = dict(sorted(dependencies.artifacts.items()))
         warnings = tuple({warning.message: warning for warning in dependencies.warnings}.values())
+        tools = tuple(sorted(dependencies.tools))
         return ExpandedRelease(
-            objects, sources, frozenset(dependencies.folders), artifacts, warnings, dependencies.links
+            objects, sources, frozenset(dependencies.folders), artifacts, warnings, dependencies.links, tools
         )
 
     def _uses(self, level: Sequence["_Item"], aliases: Mapping[str, str]) -> dict[int, Use]:
@@ -149,8 +153,7 @@ class Expander:
             return self._chart(manifest, use, context)
         if isinstance(use, KustomizeUse):
             return self._build(manifest, use, context)
-        part = self._remote(manifest, use)
-        return replace(part, manifests=self._patch(part.manifests, manifest, use, context))
+        return self._remote(manifest, use, context)
 
     def _patch(
         self, objects: Sequence[Manifest], parent: Manifest, use: Use, context: ExpansionContext
@@ -171,6 +174,8 @@ class Expander:
         charts = KustomizeCharts(call, pull, partial(self._render, warnings=warnings))
         with locate_errors(manifest.location):
             directory = build.add(use.path, context.project.files, context.project.folder)
+            if context.only_inputs:
+                return _Part(use.title, (), build.sources, frozenset(build.folders), build.artifacts, (), build.links)
             try:
                 first = self._kustomize.build(build.files, directory, charts)
             except ValueError as error:
@@ -178,7 +183,8 @@ class Expander:
                 raise NylError(Code.KUSTOMIZE_FAILED, f"{use.title}: cannot build {use.path}: {error}", fix) from None
         warnings += [
             manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
-            for url in sorted(build.unpinned_urls)
+            # A query can contain an access token.
+            for url in sorted(each.partition("?")[0] for each in build.unpinned_urls)
         ]
         template = replace(manifest, provenance=(*manifest.provenance, f"{use.title} ({use.path})"))
         renders = [
@@ -196,6 +202,8 @@ class Expander:
         reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
         with locate_errors(manifest.location):
             value_files = tuple(read_value_files(use, chart, reader, context.project.folder, manifest.location))
+        if context.only_inputs:
+            return _Part(use.title, (), reader.sources, chart.folders, chart.artifacts, (), reader.links)
         namespace = use.namespace or manifest.namespace
         call = replace(
             _default_call(manifest, use.title, context),
@@ -223,13 +231,15 @@ class Expander:
         first = self._renderer.rendered(call, variants, warnings)
         return [first, *variants]
 
-    def _remote(self, manifest: Manifest, use: RemoteUse) -> "_Part":
+    def _remote(self, manifest: Manifest, use: RemoteUse, context: ExpansionContext) -> "_Part":
         data = self._charts.remote_file(use.url, use.sha256, manifest.location)
+        artifacts = {manifest_key(use.url, use.sha256): use.sha256}
+        if context.only_inputs:
+            return _Part(use.title, (), artifacts=artifacts)
         template = replace(manifest, provenance=(*manifest.provenance, f"{use.title} ({use.url})"))
-        key = manifest_key(use.url, use.sha256)
         warnings: list[Diagnostic] = []
-        objects = remote_manifests(data, template, use.title, warnings)
-        return _Part(use.title, objects, artifacts={key: use.sha256}, warnings=warnings)
+        objects = self._patch(remote_manifests(data, template, use.title, warnings), manifest, use, context)
+        return _Part(use.title, objects, artifacts=artifacts, warnings=warnings)
 
 
 class _Item(Struct, frozen=True):
@@ -249,6 +259,14 @@ class _Part(Struct, frozen=True):
     artifacts: Mapping[str, str] = {}
     warnings: Sequence[Diagnostic] = ()
     links: Mapping[str, str] = {}
+
+
+def _tools(use: Use) -> set[str]:
+    """Return the programs that a document may run. A kustomization can include charts."""
+    tools = set() if isinstance(use, RemoteUse) else {Helm.name}
+    if isinstance(use, KustomizeUse) or use.patches:
+        tools.add(Kustomize.name)
+    return tools
 
 
 def _default_call(manifest: Manifest, title: str, context: ExpansionContext) -> ChartCall:

@@ -7,8 +7,11 @@ import hashlib
 import os
 import re
 import shutil
+import tempfile
+import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -34,6 +37,9 @@ _GO_GC = {"GOGC": "400"}
 _SOURCE = re.compile(r"^---\n# Source: (.*)$", re.MULTILINE)
 _REPEATED_MARKER = re.compile(r"^(---\n# Source: .*\n)---(?=\s)", re.MULTILINE)
 """If a template has two document markers in a row, Helm prints the second between its comment and the object."""
+_VERSION_NUMBER = re.compile(r"v?\d+\.\d+[\w.+-]*")
+_TAG_FIX = "if it is part of the value, put the value in quotes"
+_versions_lock = threading.Lock()
 
 
 class HelmAnswer(Struct, frozen=True):
@@ -57,16 +63,23 @@ class Program:
     unavailable: Code
     """The error raised if the program cannot be started."""
 
-    def __init__(self, environ: Mapping[str, str], scratch: Path, cancellation: CancellationToken) -> None:
+    def __init__(
+        self,
+        environ: Mapping[str, str],
+        scratch: Path,
+        cancellation: CancellationToken,
+        known_versions: dict[str, str] | None = None,
+    ) -> None:
         # A shim would not find its version from the private directory and HOME. Kustomize also starts Helm.
         self._environ = {**environ, "PATH": path_with_selected(sorted({self.name, "helm"}), environ)}
         self._scratch = scratch
         self._cancellation = cancellation
+        self._known_versions = {} if known_versions is None else known_versions
 
     @property
     def identity(self) -> str:
-        """A fingerprint of the binary."""
-        return helm_identity(self._environ, self.name)
+        """The program's version. See `helm_identity`."""
+        return helm_identity(self._environ, self.name, self._known_versions)
 
     def offline(self, arguments: Sequence[str], directory: Path | None = None) -> HelmAnswer:
         """Run without the user's configuration or network access, in `directory` if given."""
@@ -129,17 +142,27 @@ class Helm(Program):
     unavailable = Code.HELM_UNAVAILABLE
 
 
-def helm_identity(environ: Mapping[str, str], program: str = "helm") -> str:
-    """Fingerprint a program on PATH without running it. Return '' if there is none."""
-    executable = shutil.which(program, path=path_with_selected([program], environ))
-    if executable is None:
-        return ""
-    real = Path(executable).resolve()
-    try:
-        stat = real.stat()
-    except OSError:
-        return ""
-    return hashlib.sha256(f"{real} {stat.st_size} {stat.st_mtime_ns}".encode()).hexdigest()
+def helm_identity(environ: Mapping[str, str], program: str = "helm", known: dict[str, str] | None = None) -> str:
+    """Return the output of a program's `version` command, or '' if it is not on PATH. `known` caches the results.
+
+    Its file would not identify it: that differs between machines, and a wrapper stays the same after an upgrade.
+    """
+    known = {} if known is None else known
+    with _versions_lock:
+        if program not in known:
+            known[program] = _query_version(environ, program)
+        return known[program]
+
+
+def version_number(identity: str) -> str:
+    """Return the version in a result of `helm_identity`, such as `v3.19.0`, or '' if the program reported none."""
+    found = _VERSION_NUMBER.search(identity)
+    return found[0] if found else ""
+
+
+def quotes_value(warning: Diagnostic) -> bool:
+    """Check whether a warning contains text that was dropped from a value, which may be a password."""
+    return warning.fix == _TAG_FIX
 
 
 def helm_manifests(
@@ -174,6 +197,27 @@ def remote_manifests(
         raise NylError(Code.YAML_INVALID, message, "save the file as UTF-8", location=location) from None
 
 
+def _query_version(environ: Mapping[str, str], name: str) -> str:
+    path = path_with_selected([name], environ)
+    executable = shutil.which(name, path=path)
+    if executable is None:
+        return ""
+    with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
+        program = Helm({**environ, "PATH": path}, Path(scratch), CancellationToken())
+        program.name = name
+        answer = program.offline(["version"])
+        version = answer.stdout.decode(errors="replace")
+        if not answer.failure and version_number(version):
+            return version
+    # A development build reports no version, so only its file can identify it.
+    real = Path(executable).resolve()
+    try:
+        stat = real.stat()
+    except OSError:
+        return ""
+    return hashlib.sha256(f"{real} {stat.st_size} {stat.st_mtime_ns}".encode()).hexdigest()
+
+
 def _failure(program: Program, result: ToolResult, errors: str) -> str:
     if result.cancelled:
         raise NylError(
@@ -203,7 +247,7 @@ def _parse(text: str, template: Manifest, title: str, warnings: list[Diagnostic]
         if warnings is not None:
             source = _source_at(text, line) or f"line {line}"
             problem = f"{title} has an unquoted {tag} in {source}; like kubectl, nyl reads it as a tag and drops it"
-            warnings.append(template.warning(problem, "if it is part of the value, put the value in quotes"))
+            warnings.append(template.warning(problem, _TAG_FIX))
 
     try:
         parsed = read_manifests(text, title, on_duplicate=warn, reject_sops=True, on_unknown_tag=warn_tag)

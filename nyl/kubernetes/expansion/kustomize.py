@@ -61,9 +61,14 @@ class Kustomize(Program):
     unavailable = Code.KUSTOMIZE_FAILED
 
     def __init__(
-        self, environ: Mapping[str, str], scratch: Path, cancellation: CancellationToken, cache: Cache
+        self,
+        environ: Mapping[str, str],
+        scratch: Path,
+        cancellation: CancellationToken,
+        cache: Cache,
+        known_versions: dict[str, str] | None = None,
     ) -> None:
-        super().__init__(environ, scratch, cancellation)
+        super().__init__(environ, scratch, cancellation, known_versions)
         self._outputs = CacheTable[bytes](cache, "kustomize-output", 1, bytes)
 
     def build(self, files: Mapping[str, bytes], directory: str, charts: KustomizeCharts | None = None) -> bytes:

@@ -58,6 +58,8 @@ class ExpansionContext(Struct, frozen=True):
     api_versions: tuple[str, ...] = ()
     cluster: str | None = None
     """The Cluster's name, or None without a target."""
+    only_inputs: bool = False
+    """Whether to read the inputs of the expandable documents, without running a tool or producing their objects."""
 
 
 class ExpandedRelease(Struct, frozen=True):
@@ -73,6 +75,8 @@ class ExpandedRelease(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...] = ()
     links: Mapping[str, str] = {}
     """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    tools: tuple[str, ...] = ()
+    """The programs whose versions affect the result."""
 
 
 class ChartOrigin(StrEnum):

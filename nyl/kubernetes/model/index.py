@@ -76,6 +76,8 @@ class Index:
     """If the tree no longer has Applications, those that it had last. Argo CD may still be deleting them."""
     unconfirmed: tuple[str, ...] = ()
     """The removed Applications whose deletion needed a confirmation, which may never have been given."""
+    releases: Mapping[str, Any] = field(default_factory=dict, compare=False)
+    """The unvalidated records for reusing Releases, by address. Not compared: recording them needs no publication."""
 
     @property
     def paths(self) -> set[str]:
@@ -102,6 +104,8 @@ def encode(index: Index) -> bytes:
     }
     removals = {"kept": dict(index.kept), "lastApplications": index.last_applications, "unconfirmed": index.unconfirmed}
     data |= {name: value for name, value in removals.items() if value}
+    if index.releases:
+        data["releases"] = dict(index.releases)
     # A local path would make the index differ between machines. `inputs` and the commit then identify the project.
     if index.project is not None and "://" in (index.project.repository or ""):
         data["project"] = {"path": index.project.path, "repository": index.project.repository}
@@ -129,6 +133,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
     source = fields.inner("source")
     owner = fields.optional("owner")
     project = fields.optional("project")
+    releases = fields.raw.get("releases")
     return Index(
         target=fields.text("target"),
         cluster=fields.text("cluster"),
@@ -145,6 +150,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
         kept=fields.digests("kept", _is_file) if "kept" in fields.raw else {},
         last_applications=fields.texts("lastApplications"),
         unconfirmed=fields.texts("unconfirmed"),
+        releases=releases if isinstance(releases, dict) else {},
     )
 
 

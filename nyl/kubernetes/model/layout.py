@@ -59,6 +59,8 @@ class RenderedRelease(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...] = ()
     links: Mapping[str, str] = {}
     """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    tools: tuple[str, ...] = ()
+    """The programs whose versions affect the result."""
 
 
 def manifest_path(identity: ObjectIdentity) -> str:

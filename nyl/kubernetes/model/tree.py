@@ -7,7 +7,7 @@ import unicodedata
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Protocol
+from typing import Any, Protocol
 
 from msgspec import Struct
 
@@ -73,6 +73,8 @@ class RenderedTree:
     """Lists the declarations that could not be read. Only needed before files are removed."""
     missing_sources: tuple[NylError, ...] = ()
     """Errors for groups without a source directory. Such a tree can be compared, but not written."""
+    records: Callable[[], Mapping[str, Any]] = field(default=dict, compare=False)
+    """Returns the `releases` of the index."""
 
 
 class _Entry(Struct, frozen=True):

@@ -141,6 +141,8 @@ def _index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -
         tree.commit,
         owner,
         tree.project,
+        # Only a unit has a receipt that can vouch for the records.
+        releases=tree.records() if owner else {},
     )
 
 

@@ -1,4 +1,4 @@
-"""Render a DeploymentTarget, reusing cached Releases.
+"""Render a DeploymentTarget, reusing cached and published Releases.
 
 Releases depend on each other only through CustomResourceDefinitions, which determine a kind's scope. A Release is
 rendered again if it used a kind before its scope was known.
@@ -6,20 +6,22 @@ rendered again if it used a kind before its scope was known.
 
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
+from typing import Any
 
+from nyl.core.structs import replace
 from nyl.core.system import collector_paused
 from nyl.core.text import counted
 from nyl.kubernetes.declared.session import RenderSession
-from nyl.kubernetes.expansion.helm import helm_identity
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
 from nyl.kubernetes.inputs.sources import PublicationState
 from nyl.kubernetes.model.layout import RenderedRelease
-from nyl.kubernetes.model.manifests import KindName, KindScope
+from nyl.kubernetes.model.manifests import KindName, KindScope, digest_of
 from nyl.kubernetes.model.resources import DeploymentTarget, ReleaseAddress
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.rendering.assembly import ReleaseBytes, TreeAssembly
 from nyl.kubernetes.rendering.jobs import ReleaseCache, ReleaseJob
 from nyl.kubernetes.rendering.plan import TargetPlan, plan_target, release_jobs
+from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_record
 
 
 def compile_target(
@@ -34,7 +36,7 @@ def compile_target(
         return compile_plan(plan, plan.inputs(open_state))
 
 
-def compile_plan(plan: TargetPlan, inputs: ResolvedInputs) -> RenderedTree:
+def compile_plan(plan: TargetPlan, inputs: ResolvedInputs, reuse: Reuse | None = None) -> RenderedTree:
     """Like `compile_target`, with inputs that are already resolved."""
     session = plan.session
     target = plan.target
@@ -42,22 +44,31 @@ def compile_plan(plan: TargetPlan, inputs: ResolvedInputs) -> RenderedTree:
         jobs = release_jobs(plan, inputs)
         releases = counted(len(jobs), "Release")
         session.announce(f"rendering {releases} of DeploymentTarget {target.name}")
-        compiled = CompiledReleases(session, jobs)
-        cached = "; the rest are cached" if compiled.rendered < len(jobs) else ""
-        session.announce(f"rendered {compiled.rendered} of {releases}{cached}")
+        compiled = CompiledReleases(session, jobs, PublishedReleases(plan, reuse) if reuse else None)
+        reason = "unchanged" if reuse else "cached"
+        rest = f"; the rest are {reason}" if compiled.rendered < len(jobs) else ""
+        session.announce(f"rendered {compiled.rendered} of {releases}{rest}")
         assembly = TreeAssembly(plan, inputs, compiled.releases)
-        return assembly.tree(compiled.contents(plan.folders))
+        return replace(assembly.tree(compiled.contents(plan.folders)), records=partial(compiled.records, plan))
 
 
 class CompiledReleases:
     """A set of rendered Releases. The renderer is imported only on a cache miss."""
 
-    def __init__(self, session: RenderSession, jobs: Mapping[ReleaseAddress, ReleaseJob]) -> None:
+    def __init__(
+        self,
+        session: RenderSession,
+        jobs: Mapping[ReleaseAddress, ReleaseJob],
+        published: PublishedReleases | None = None,
+    ) -> None:
         """Render all jobs. Raises their errors together."""
         self._session = session
         self._jobs = jobs
-        tools = "/".join(helm_identity(session.environ, program) for program in ("helm", "kustomize"))
-        self._cache = ReleaseCache(session.known, tools, session.artifacts)
+        self._published = published
+        self._cache = ReleaseCache(
+            session.known, lambda tools: digest_of(session.versions_of(tools)), session.artifacts
+        )
+        self._rendered: set[ReleaseAddress] = set()
         self._releases: dict[ReleaseAddress, RenderedRelease] = {}
         self._bodies: dict[ReleaseAddress, bytes] = {}
         self._scopes: dict[KindName, KindScope] = {}
@@ -71,7 +82,7 @@ class CompiledReleases:
     @property
     def rendered(self) -> int:
         """The number of Releases rendered in this run."""
-        return len(self._bodies)
+        return len(self._rendered)
 
     def contents(self, folders: Mapping[ReleaseAddress, str]) -> list[ReleaseBytes]:
         """Return a content reader for each Release. `folders` are relative to the prefix."""
@@ -80,27 +91,41 @@ class CompiledReleases:
             for address, release in self._releases.items()
         ]
 
+    def records(self, plan: TargetPlan) -> dict[str, Any]:
+        """Return the `releases` of the index."""
+        return {
+            str(address): record
+            for address, job in self._jobs.items()
+            if (record := release_record(plan, job, self._releases[address]))
+        }
+
     def _compile(self) -> None:
         for address, record in self._cache.load(self._jobs).items():
+            if record.is_reused and self._published is None:
+                continue  # A forced run must not receive published files through the cache either.
             self._releases[address] = record.release
             self._scopes.update(record.release.scopes)
-        self._render([job for address, job in self._jobs.items() if address not in self._releases])
+        self._render([job for address, job in self._jobs.items() if address not in self._releases], self._published)
         self._render([self._jobs[address] for address, release in self._releases.items() if self._is_outdated(release)])
         self._cache.flush()
 
     def _is_outdated(self, release: RenderedRelease) -> bool:
         return any(self._scopes.get(kind) != scope for kind, scope in release.open_kinds.items())
 
-    def _render(self, jobs: Collection[ReleaseJob]) -> None:
+    def _render(self, jobs: Collection[ReleaseJob], published: PublishedReleases | None = None) -> None:
         if not jobs:
             return
         from nyl.kubernetes.rendering.release import render_releases
 
-        for job, fresh in render_releases(self._session, jobs, self._scopes):
+        is_trusted = published is not None and published.reuse.is_trusted
+        for job, fresh in render_releases(self._session, jobs, self._scopes, published):
             self._releases[job.address] = fresh.release
             self._bodies[job.address] = fresh.bodies
             self._scopes.update(fresh.release.scopes)
-            self._cache.keep(job, fresh)
+            if not fresh.is_reused:
+                self._rendered.add(job.address)
+            if is_trusted or not fresh.is_reused:
+                self._cache.keep(job, fresh)
 
     def _bytes(self, address: ReleaseAddress) -> bytes:
         """Return a Release's file contents from memory or the cache, rendering it again if necessary."""

@@ -3,7 +3,7 @@
 Bundle files are rendered with the `values`, `cluster`, `target` and, if declared, `inputs` variables.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _MOST_CHARACTERS = 64 * 1024 * 1024
 """Maximum length of one rendered file."""
 _MAX_STEPS = 2_000_000
-_FORMAT = 6
+FORMAT = 7
 """Increment when the record format or the rendered output changes."""
 _BATCH_SIZE = 200
 
@@ -175,12 +175,14 @@ class ReleaseJob(Struct, frozen=True):
 
 
 class FreshRelease(Struct, frozen=True):
-    """A Release that was just rendered."""
+    """A Release that was just rendered or reused."""
 
     release: RenderedRelease
     bodies: bytes
     """The concatenated file contents."""
     uses_helm: bool
+    is_reused: bool = False
+    """Whether the files come from the published tree."""
 
 
 class CachedRelease(Struct, frozen=True):
@@ -192,18 +194,19 @@ class CachedRelease(Struct, frozen=True):
     listings: Mapping[str, str]
     """Digest of each directory listing that affects the result."""
     helm: str
-    """Fingerprint of the Helm and Kustomize binaries, or '' if the Release has no expanded objects."""
+    """Fingerprint of the Release's tools, or '' if it needs none."""
+    is_reused: bool = False
 
 
 class ReleaseCache:
     """Stores Releases by job key. File contents are stored separately and loaded on demand."""
 
-    def __init__(self, cache: Cache, helm: str, artifacts: Artifacts) -> None:
-        """`helm` is the fingerprint of the installed Helm and Kustomize binaries."""
-        version = f"{__version__}/{_FORMAT}"
+    def __init__(self, cache: Cache, helm: str | Callable[[Sequence[str]], str], artifacts: Artifacts) -> None:
+        """`helm` is the fingerprint of all tools, or a function that returns it for the given ones."""
+        version = f"{__version__}/{FORMAT}"
         self._record_table = CacheTable[CachedRelease](cache, "releases", version, CachedRelease)
         self._body_table = CacheTable[bytes](cache, "release-files", version, bytes)
-        self._helm = helm
+        self._fingerprint = helm if callable(helm) else lambda _: helm
         self._artifacts = artifacts
         self._listings: dict[tuple[int, str], str] = {}
         self._records: dict[str, CachedRelease] = {}
@@ -228,7 +231,8 @@ class ReleaseCache:
         tree = job.source.tree
         identities = {path: entry.oid for path in release.sources if (entry := tree.entry(path)) is not None}
         listings = {folder: self._listing(tree, folder) for folder in sorted(release.folders)}
-        self._records[job.key] = CachedRelease(release, identities, listings, self._helm if fresh.uses_helm else "")
+        tools = self._fingerprint(release.tools) if fresh.uses_helm else ""
+        self._records[job.key] = CachedRelease(release, identities, listings, tools, fresh.is_reused)
         self._bodies[job.key] = fresh.bodies
         if len(self._records) >= _BATCH_SIZE:
             self.flush()
@@ -242,7 +246,7 @@ class ReleaseCache:
 
     def _is_valid(self, record: CachedRelease, job: ReleaseJob) -> bool:
         tree = job.source.tree
-        if record.helm not in ("", self._helm):
+        if record.helm and record.helm != self._fingerprint(record.release.tools):
             return False
         if any(self._artifacts.digest(key) != digest for key, digest in record.release.artifacts.items()):
             return False
@@ -263,8 +267,13 @@ class ReleaseCache:
     def _listing(self, tree: WholeTree, folder: str) -> str:
         key = (id(tree), folder)
         if key not in self._listings:
-            self._listings[key] = digest_of([[path, entry.mode, entry.oid] for path, entry in tree.under(folder)])
+            self._listings[key] = listing_digest(tree, folder)
         return self._listings[key]
+
+
+def listing_digest(tree: WholeTree, folder: str) -> str:
+    """Return a digest of the paths, modes and contents in a directory."""
+    return digest_of([[path, entry.mode, entry.oid] for path, entry in tree.under(folder)])
 
 
 def _has_link(tree: WholeTree, path: str, target: str) -> bool:

@@ -37,13 +37,14 @@ from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.rendering.bundles import Bundle, read_bundle
 from nyl.kubernetes.rendering.jobs import FreshRelease, ReleaseJob
 from nyl.kubernetes.rendering.remote_releases import with_repository_url
+from nyl.kubernetes.rendering.reuse import PublishedReleases
 
 _BATCH_SIZE = 100
 _QUEUE_DEPTH = 4
 """Number of queued Releases per Helm worker."""
 _MAX_CLIENT_SIDE_BYTES = 250_000
 """Client-side apply copies an object into its annotations. They are limited to 256 KiB, and controllers add others."""
-_Pending = tuple[ReleaseJob, Bundle, "Future[ExpandedRelease]"]
+_Pending = tuple[ReleaseJob, Bundle, "Future[ExpandedRelease | FreshRelease]"]
 
 
 class NamespaceRules(Struct, frozen=True):
@@ -119,7 +120,10 @@ class Placement:
 
 
 def render_releases(
-    session: RenderSession, jobs: Iterable[ReleaseJob], scopes: Mapping[KindName, KindScope]
+    session: RenderSession,
+    jobs: Iterable[ReleaseJob],
+    scopes: Mapping[KindName, KindScope],
+    published: PublishedReleases | None = None,
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     """Yield rendered Releases in any order, then raise all errors together. `scopes` may grow during iteration."""
     problems = Problems()
@@ -134,7 +138,8 @@ def render_releases(
                 problems.add(with_repository_url(error, job.source.origin))
                 continue
             if any(is_expandable(manifest, job.project.aliases) for manifest in bundle.manifests):
-                pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander)))
+                recorded = published if published and published.has(job) else None
+                pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, recorded)))
             else:
                 yield from _finish(job, bundle, ExpandedRelease(bundle.manifests), scopes, problems)
             while len(pending) > window:
@@ -237,6 +242,7 @@ def _open_expander(session: RenderSession) -> Expander:
         session.options.concurrency,
         session.project.config.helm_repositories,
         session.secrets,
+        session.known_versions,
     )
 
 
@@ -257,24 +263,31 @@ def _check_cancelled(cancellation: CancellationToken) -> None:
         raise NylError(Code.RUN_CANCELLED, "Rendering was cancelled; nothing was written.", "run the command again")
 
 
-def _expand_bundle(job: ReleaseJob, bundle: Bundle, expander: Expander) -> ExpandedRelease:
-    """Expand a bundle with the job's namespace and cluster capabilities."""
+def _expand_bundle(
+    job: ReleaseJob, bundle: Bundle, expander: Expander, published: PublishedReleases | None
+) -> ExpandedRelease | FreshRelease:
+    """Expand a bundle with the job's namespace and cluster capabilities, unless its published files are current."""
     context = ExpansionContext(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
+    if published is not None:
+        inputs = expander.expand(bundle.manifests, replace(context, only_inputs=True))
+        without_files = _render_files(job, bundle, replace(inputs, manifests=()), {})
+        if reused := published.restore(job, without_files.release):
+            return reused
     return expander.expand(bundle.manifests, context)
 
 
 def _finish(
     job: ReleaseJob,
     bundle: Bundle,
-    expansion: Future[ExpandedRelease] | ExpandedRelease,
+    expansion: Future[ExpandedRelease | FreshRelease] | ExpandedRelease,
     scopes: Mapping[KindName, KindScope],
     problems: Problems,
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     try:
         expanded = expansion if isinstance(expansion, ExpandedRelease) else expansion.result()
-        fresh = _render_files(job, bundle, expanded, scopes)
+        fresh = expanded if isinstance(expanded, FreshRelease) else _render_files(job, bundle, expanded, scopes)
     except NylError as error:
         problems.add(with_repository_url(error, job.source.origin))
         return
@@ -303,9 +316,9 @@ def _render_files(
         artifacts=expansion.artifacts,
         warnings=(*bundle.warnings, *expansion.warnings, *placement.warnings, *files.warnings),
         links=expansion.links,
+        tools=expansion.tools,
     )
-    uses_helm = any(len(manifest.provenance) > 1 for manifest in expansion.manifests)
-    return FreshRelease(rendered, b"".join(files.bodies), uses_helm)
+    return FreshRelease(rendered, b"".join(files.bodies), bool(expansion.tools))
 
 
 def _rules(job: ReleaseJob, bundle: Bundle) -> NamespaceRules:

@@ -26,6 +26,7 @@ from nyl.kubernetes.publication.neighbours import Neighbour
 from nyl.kubernetes.publication.ownership import checked_update
 from nyl.kubernetes.publication.publish import publish, published_update
 from nyl.kubernetes.publication.tree_update import TreeUpdate
+from nyl.kubernetes.rendering.reuse import Reuse
 from nyl.units.context import UnitContext
 from nyl.units.driver import ExecutionContext, ReceiptFacts, ResolvedUnit
 from nyl.units.outcomes import (
@@ -249,7 +250,9 @@ class _Publication:
         Units in this run that share the branch take turns instead of racing.
         """
         if not self._reads_state:
-            self._render(lambda: self._source.open_publication(self._target.publication))
+            publication = self._target.publication
+            reuse = _reuse(self._context.receipt, lambda: self._source.peek_publication(publication))
+            self._render(lambda: self._source.open_publication(publication), reuse)
         neighbours = neighbours_of(self._source, self._target.name)
         with taking_turns(self._source, self._target, neighbours):
             return self._attempt_locked(neighbours)
@@ -293,7 +296,7 @@ class _Publication:
         environment = self._unit.environment
         owner = IndexOwner(environment, receipt.uid or "", self._source.state_of(environment))
         branch = self._source.open_publication(self._target.publication)
-        rendering = self._render(lambda: branch)
+        rendering = self._render(lambda: branch, _reuse(receipt, lambda: branch))
         changed = self._changed_inputs(rendering)
         if changed is not None:
             return retryable_failure(changed)
@@ -310,10 +313,10 @@ class _Publication:
     def _reads_state(self) -> bool:
         return any(publication_bindings(self._target))
 
-    def _render(self, open_state: Callable[[], PublishedFolder]) -> UnitRendering:
+    def _render(self, open_state: Callable[[], PublishedFolder], reuse: Reuse | None) -> UnitRendering:
         """Render the tree. A retry renders again only if bindings read from the branch."""
         if self._rendering is None or self._reads_state:
-            self._rendering = render_unit(self._session, self._unit.spec, open_state)
+            self._rendering = render_unit(self._session, self._unit.spec, open_state, reuse)
         return self._rendering
 
     def _changed_inputs(self, rendering: UnitRendering) -> str | None:
@@ -337,6 +340,19 @@ class _Publication:
     def _warn(self, rendering: UnitRendering) -> None:
         for warning in rendering.tree.warnings:
             self._context.warn(warning.message, warning.fix)
+
+
+def _reuse(receipt: ReceiptFacts, open_tree: Callable[[], PublishedFolder | None]) -> Reuse | None:
+    """Allow reuse if the index is the one that the unit published. A forced run or a repair renders every Release."""
+    recorded = receipt.artifacts.get(TREE, {}).get("indexDigest")
+    if receipt.drifted or recorded is None:
+        return None
+
+    def open_own_tree() -> PublishedFolder | None:
+        tree = open_tree()
+        return tree if tree is not None and index_digest(tree) == recorded else None
+
+    return Reuse(open_own_tree, is_trusted=True)
 
 
 def _fix(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:

@@ -11,7 +11,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.core.yaml.io import load_stored
 from nyl.kubernetes.catalog.applications import catalog_name, catalog_prunes
-from nyl.kubernetes.declared.declarations import Declarations
+from nyl.kubernetes.declared.declarations import Declarations, declared_target
 from nyl.kubernetes.declared.session import RenderSession
 from nyl.kubernetes.declared.targets import select_target
 from nyl.kubernetes.inputs.resolution import ResolvedInputs
@@ -22,6 +22,7 @@ from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.rendering.compiler import compile_plan
 from nyl.kubernetes.rendering.plan import TargetPlan, plan_target
+from nyl.kubernetes.rendering.reuse import Reuse
 from nyl.project.files.trees import RecordingTree
 from nyl.units.completion import Completion
 from nyl.units.publication.cache import CompletionCache
@@ -59,13 +60,16 @@ class UnitRendering(Struct, frozen=True):
 
 
 def render_unit(
-    session: RenderSession, spec: Mapping[str, Any], open_state: Callable[[], PublicationState]
+    session: RenderSession,
+    spec: Mapping[str, Any],
+    open_state: Callable[[], PublicationState],
+    reuse: Reuse | None = None,
 ) -> UnitRendering:
     """Render a unit's target. `open_state` reads the published tree if a binding needs it. Raises NylError."""
     target = select_target(session.declarations, spec["target"]).target
     plan = plan_target(session, target)
     inputs = plan.inputs(open_state, UnitValues(spec.get(RELEASES, {})))
-    tree = compile_plan(plan, inputs)
+    tree = compile_plan(plan, inputs, reuse)
     settings = teardown_settings(plan, session.declarations)
     policy = wait_policy(spec)
     if policy.strategy is WaitStrategy.DELAY:
@@ -78,14 +82,15 @@ def render_completion(answers: CompletionCache, source: SourceProject) -> Comple
     """Complete a spec by rendering its target, and cache the result. Raises NylError."""
     tree = RecordingTree(source.session.tree)
     with closing(replace(source.session, tree=tree)) as session:
-        rendering = render_unit(session, answers.spec, lambda: answers.published)
+        rendering = render_unit(session, answers.spec, lambda: answers.published, _untrusted(answers.spec, source))
     return answers.keep(rendering.releases, rendering.fingerprint, rendering.readiness, tree.reads)
 
 
 def render_tree(spec: Mapping[str, Any], source: SourceProject) -> RenderedTree:
-    """Render the tree of a resolved spec, without publishing it. Raises NylError."""
+    """Render the tree of a resolved spec for a comparison. It must not be published. Raises NylError."""
     target = select_target(source.session.declarations, spec["target"]).target
-    return render_unit(source.session, spec, lambda: source.open_publication(target.publication)).tree
+    reuse = _untrusted(spec, source)
+    return render_unit(source.session, spec, lambda: source.open_publication(target.publication), reuse).tree
 
 
 def differing_objects(tree: RenderedTree, other: RenderedTree) -> list[Any]:
@@ -122,6 +127,12 @@ def delay_problem(confirming: Sequence[str]) -> str:
         f"teardownWait lets time pass, but Argo CD keeps {enumerated(confirming)} running until a person confirms the "
         "deletion; set `namespace.policy: Retain` in the ApplicationGroup or use another strategy, and reconcile first"
     )
+
+
+def _untrusted(spec: Mapping[str, Any], source: SourceProject) -> Reuse:
+    """Allow reuse without a receipt. The execution key is not affected, because it depends only on the sources."""
+    publication = declared_target(source.project, spec["target"]).publication
+    return Reuse(lambda: source.peek_publication(publication), is_trusted=False)
 
 
 def _effective(inputs: ResolvedInputs) -> Releases:

@@ -1,0 +1,179 @@
+"""Reuse the published files of a Release whose inputs are unchanged, instead of running Helm or Kustomize.
+
+A unit's index has a record of each expanded Release, with one digest of its inputs and its result. To reuse one,
+nyl reads its inputs without running the tools, takes the result from the published tree, and computes the digest again.
+Any difference causes a render. That includes inputs that only a tool's output reveals, such as a chart's nested charts.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from itertools import groupby
+from typing import Any, Protocol
+
+import msgspec
+from msgspec import Struct
+
+from nyl import __version__
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
+from nyl.core.structs import replace
+from nyl.kubernetes.expansion.helm import quotes_value, version_number
+from nyl.kubernetes.model.index import Index
+from nyl.kubernetes.model.layout import RenderedRelease, file_facts
+from nyl.kubernetes.model.manifests import KindName, KindScope, Manifest, digest_of
+from nyl.kubernetes.model.tree import FileFacts
+from nyl.kubernetes.model.yaml_reading import read_manifests
+from nyl.kubernetes.rendering.jobs import FORMAT, FreshRelease, ReleaseJob, listing_digest
+from nyl.kubernetes.rendering.plan import TargetPlan
+
+_METADATA = re.compile(rb"^metadata:\n(?: .*\n|\n)*", re.MULTILINE)
+
+
+class PublishedTree(Protocol):
+    """A target's tree on its branch."""
+
+    @property
+    def index(self) -> Index | None:
+        """The ownership index, if any. Raises NYL-TREE-INDEX."""
+
+    def read_many(self, paths: Iterable[str]) -> dict[str, bytes]:
+        """Read the files that exist."""
+
+
+class Reuse(Struct, frozen=True):
+    """The tree from which a rendering may take unchanged Releases."""
+
+    open_tree: Callable[[], PublishedTree | None]
+    is_trusted: bool
+    """Whether the unit's receipt vouches for the index. If not, the files must not be published or cached."""
+
+
+class _Document(Struct, frozen=True):
+    """A source document's `file:line`, and its files in the Release's directory."""
+
+    source: str
+    files: list[str]
+
+
+class _Warning(Struct, frozen=True):
+    code: Code
+    source: str
+    message: str
+    fix: str
+
+
+class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
+    """An entry of `releases` in the index, as docs/reference/state-format.md describes it."""
+
+    digest: str
+    versions: dict[str, str]
+    documents: list[_Document]
+    defined_kinds: dict[str, KindScope] = {}
+    used_kinds: dict[str, KindScope | None] = {}
+    warnings: list[_Warning] = []
+
+
+class PublishedReleases(Struct, frozen=True, dict=True):
+    """The Releases that are recorded in a target's published tree."""
+
+    plan: TargetPlan
+    reuse: Reuse
+
+    def has(self, job: ReleaseJob) -> bool:
+        """Check whether the index has a record of a Release. The first call opens the tree."""
+        return str(job.address) in self._records
+
+    def restore(self, job: ReleaseJob, inputs: RenderedRelease) -> FreshRelease | None:
+        """Add the published files to a Release that has only its `inputs`. Return None if anything has changed."""
+        try:
+            record = msgspec.convert(self._records[str(job.address)], _Record)
+            files, bodies = self._read_files(job, record)
+        except (NylError, msgspec.ValidationError, KeyError, ValueError):
+            return None  # The record has another version's format, or a file was edited or deleted.
+        warnings = (
+            Diagnostic(each.code, each.message, each.fix, Severity.WARNING, location=Location.parse(each.source))
+            for each in record.warnings
+        )
+        release = replace(
+            inputs,
+            files=files,
+            sizes=tuple(map(len, bodies)),
+            scopes={_parse_kind(name): scope for name, scope in record.defined_kinds.items()},
+            open_kinds={_parse_kind(name): scope for name, scope in record.used_kinds.items()},
+            warnings=(*inputs.warnings, *warnings),
+        )
+        if _digest(self.plan, job, release) != record.digest:
+            return None
+        return FreshRelease(release, b"".join(bodies), bool(release.tools), is_reused=True)
+
+    def _read_files(self, job: ReleaseJob, record: _Record) -> tuple[dict[str, FileFacts], list[bytes]]:
+        assert self._tree is not None
+        directory = self.plan.folders[job.address]
+        sources = {path: document.source for document in record.documents for path in document.files}
+        contents = self._tree.read_many(f"{directory}/{path}" for path in sources)
+        bodies = {path: contents[f"{directory}/{path}"] for path in sources}
+        return {path: _file_facts(body, sources[path]) for path, body in bodies.items()}, list(bodies.values())
+
+    @cached_property
+    def _tree(self) -> PublishedTree | None:
+        return self.reuse.open_tree()
+
+    @cached_property
+    def _records(self) -> Mapping[str, Any]:
+        try:
+            return self._tree.index.releases if self._tree and self._tree.index else {}
+        except NylError:
+            return {}  # A publication reports the invalid tree.
+
+
+def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> dict[str, Any] | None:
+    """Return a Release's entry for the index, or None if it must always be rendered."""
+    if not (release.tools or release.artifacts):
+        return None  # Reading the inputs of plain manifests already renders them.
+    if any(map(quotes_value, release.warnings)):
+        return None
+    installed = plan.session.versions_of(release.tools)
+    versions = {name: version_number(text) for name, text in installed.items() if text}
+    if not all(versions.values()):
+        return None
+    by_source = groupby(release.files, lambda path: release.files[path].origin)
+    record = _Record(
+        _digest(plan, job, release),
+        {"nyl": __version__, **versions},
+        [_Document(source, list(paths)) for source, paths in by_source],
+        {_format_kind(kind): scope for kind, scope in release.scopes.items()},
+        {_format_kind(kind): scope for kind, scope in release.open_kinds.items()},
+        [
+            _Warning(each.code, str(each.location), each.message, each.fix)
+            for each in release.warnings
+            if each.code is not Code.TEMPLATE_VALUE  # Reading the inputs finds these again.
+        ],
+    )
+    return dict(msgspec.to_builtins(record))
+
+
+def _digest(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> str:
+    versions = [__version__, FORMAT, plan.session.versions_of(release.tools)]
+    reads = [sorted(each.items()) for each in (release.sources, release.artifacts, release.links, release.includes)]
+    listings = {folder: listing_digest(job.source.tree, folder) for folder in sorted(release.folders)}
+    result = [release.files, sorted(release.scopes.items()), sorted(release.open_kinds.items()), release.warnings]
+    return digest_of([versions, job.key, reads, listings, msgspec.to_builtins(result)])
+
+
+def _file_facts(content: bytes, source: str) -> FileFacts:
+    """Identify a published object. Only its first fields are parsed, because a definition can have megabytes."""
+    metadata = _METADATA.search(content)
+    header = content[: metadata.end()] if metadata else content
+    [parsed] = read_manifests(header.decode(), source)
+    return file_facts(Manifest(parsed.value, (), Location.parse(source)), content)
+
+
+def _format_kind(name: KindName) -> str:
+    group, kind = name
+    return f"{kind}.{group}" if group else kind
+
+
+def _parse_kind(text: str) -> KindName:
+    kind, _, group = text.partition(".")
+    return group, kind

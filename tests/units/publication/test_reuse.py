@@ -1,0 +1,158 @@
+"""A new runner takes unchanged Releases from the published tree, and renders them in any doubt."""
+
+import json
+import shutil
+from typing import Any
+
+import pytest
+
+from nyl.core.canonical import digest_bytes
+from nyl.core.structs import replace
+from nyl.units.driver import ReceiptFacts
+from tests.support.kubernetes.chart_projects import LoggedHelm, declare_release, document
+from tests.support.kubernetes.charts import CONFIG_MAP, below, chart_files
+from tests.support.kubernetes.publishing import UID, Publisher
+from tests.support.kubernetes.tools import helm
+
+pytestmark = pytest.mark.tools
+
+INDEX = "_nyl/index.json"
+CONFIG = "platform/api/configmap/api/api.yaml"
+WIDGET = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: one}}"
+SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData:\n  password: %s\n"
+
+
+class Runners:
+    """Plans and publishes a plain Release and the chart Release `api`."""
+
+    def __init__(self, publisher: Publisher) -> None:
+        self.publisher = publisher
+        self.world = publisher.world
+        self.helm = LoggedHelm(self.world, helm())
+        self.receipt = ReceiptFacts(uid=UID)
+        self.add_chart("chart")
+        declare_release(self.world, "api", chart={"name": "./chart"})
+
+    def add_chart(self, name: str) -> None:
+        for path, text in below(name, chart_files(name)).items():
+            self.world.write(path, text)
+
+    def clear_cache(self) -> None:
+        shutil.rmtree(self.world.project / ".nyl", ignore_errors=True)
+
+    def publish(self, *, warm: bool = False, forced: bool = False) -> int:
+        """Commit and publish. Return the number of renders."""
+        self.world.commit()
+        if not warm:
+            self.clear_cache()
+        artifact = self.publisher.publish(receipt=replace(self.receipt, drifted=forced))
+        self.receipt = replace(self.receipt, artifacts={"tree": artifact})
+        return self.helm.take_renders()
+
+    def index(self) -> Any:
+        return json.loads(self.world.published(INDEX))
+
+
+@pytest.fixture
+def runners(publisher: Publisher) -> Runners:
+    return Runners(publisher)
+
+
+def test_a_reused_release_has_the_same_plan_and_warnings_and_is_not_counted(runners: Runners) -> None:
+    hook = "{apiVersion: batch/v1, kind: Job, metadata: {generateName: a-, annotations: {helm.sh/hook: pre-install}}}"
+    volume = "{apiVersion: v1, kind: PersistentVolume, metadata: {name: data, namespace: api}}"
+    runners.world.write("chart/templates/more.yaml", "\n---\n".join([WIDGET, hook, hook, volume, SECRET % "hunter2"]))
+    runners.publish()
+    publisher = runners.publisher
+    warnings = publisher.warnings
+    runners.world.data("two").commit()
+    runners.clear_cache()
+    publisher.reported.clear()
+
+    plan = publisher.plan(runners.receipt)
+
+    assert runners.helm.take_renders() == 0
+    assert "rendered 1 of 2 Releases" in str(publisher.reported)
+    assert len(warnings) == 2
+    assert publisher.warnings == warnings
+    assert plan == publisher.plan(replace(runners.receipt, drifted=True))
+
+
+@pytest.mark.parametrize("value", ["hunter2", "!hunter2"])
+def test_the_index_contains_no_value(runners: Runners, value: str) -> None:
+    runners.world.write("chart/templates/secret.yaml", SECRET % value)
+    runners.publish()
+    assert "hunter2" not in runners.world.published(INDEX)
+
+
+def test_reused_files_warm_the_cache_but_not_for_a_forced_run(runners: Runners) -> None:
+    assert (runners.publish(), runners.publish()) == (1, 0)
+    runners.world.git("push", "-q", "origin", ":deploy")
+    assert runners.publish(warm=True) == 0
+    assert runners.publish(warm=True, forced=True) == 1
+
+
+def test_an_index_that_is_not_the_receipts_is_not_used(runners: Runners) -> None:
+    runners.publish()
+    runners.world.by_hand({f"prod/{INDEX}": json.dumps(runners.index())})
+    assert runners.publish() == 1
+
+
+@pytest.mark.parametrize("text", [None, "", "[", WIDGET])
+def test_an_edited_file_is_rendered_again(runners: Runners, text: str | None) -> None:
+    runners.publish()
+    runners.world.by_hand({f"prod/{CONFIG}": text})
+    runners.clear_cache()
+    assert "1 file edited outside nyl" in str(runners.publisher.plan(runners.receipt))
+    assert runners.helm.take_renders() == 1
+
+
+@pytest.mark.parametrize("records", [None, [1], {"platform/api": {"digest": 1}}])
+def test_unusable_records_cause_a_render_but_no_commit(runners: Runners, records: Any) -> None:
+    runners.publish()
+    text = json.dumps(runners.index() | {"releases": records})
+    head = runners.world.by_hand({f"prod/{INDEX}": text})
+    artifact = runners.receipt.artifacts["tree"] | {"indexDigest": digest_bytes(text.encode())}
+    runners.receipt = replace(runners.receipt, artifacts={"tree": artifact})
+
+    assert runners.publish() == 1
+    assert runners.world.head() == head
+    assert runners.receipt.artifacts["tree"] == artifact
+
+
+@pytest.mark.parametrize("warm", [False, True])
+def test_another_helm_behind_the_same_wrapper_causes_a_render_but_no_commit(runners: Runners, warm: bool) -> None:
+    runners.publish()
+    head = runners.world.head()
+    runners.helm.install(helm("helm4"))
+    assert runners.publish(warm=warm) == 1
+    assert runners.world.head() == head
+
+
+def test_a_helm_without_a_version_is_not_recorded(runners: Runners) -> None:
+    runners.world.write("build.sh", f'#!/bin/sh\n[ "$1" = version ] && exec echo devel\nexec "{helm()}" "$@"\n')
+    runners.helm.install(runners.world.project / "build.sh")
+    runners.publish()
+    assert "releases" not in runners.index()
+
+
+def test_a_chart_that_another_chart_generates_is_rendered_again(runners: Runners) -> None:
+    runners.add_chart("inner")
+    nested = document("k8s.nyl/v1", "HelmChart", "api", chart={"name": "./inner"})
+    runners.world.write("chart/templates/config.yaml", nested)
+    runners.publish()
+    runners.world.write("inner/templates/config.yaml", CONFIG_MAP + "  added: later\n")
+    runners.publish()
+    assert "added: later" in runners.world.published(CONFIG)
+
+
+def test_a_release_is_rendered_again_when_another_defines_its_kind(runners: Runners) -> None:
+    runners.world.write("chart/templates/widget.yaml", WIDGET)
+    runners.publish()
+    runners.add_chart("crds")
+    spec = {"group": "example.com", "names": {"kind": "Widget"}, "scope": "Namespaced"}
+    definition = document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.com", **spec)
+    runners.world.write("crds/crds/widget.yaml", definition)
+    declare_release(runners.world, "crds", chart={"name": "./crds"})
+    assert (runners.publish(), runners.publish()) == (2, 0)
+    assert "platform/api/widget.example.com/api/one.yaml" in runners.index()["files"]
