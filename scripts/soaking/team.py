@@ -66,9 +66,11 @@ def _print_totals(results: Sequence[Result]) -> None:
         print(f"{check:<10} {checked[check]:>6}  {violating}")
     holding = sum(result.holds for result in results)
     rollbacks = sum(result.rollbacks > 0 for result in results)
+    hotfixes = sum(result.hotfixes > 0 for result in results)
+    incidents = f"{rollbacks} with a rollback; {hotfixes} with a hotfix"
     jobs = sum(result.jobs for result in results)
     settling = sum(len(result.settling) for result in results)
-    print(f"\n{holding} of {len(results)} hold; {rollbacks} with a rollback; {jobs} jobs; {settling} settling steps")
+    print(f"\n{holding} of {len(results)} hold; {incidents}; {jobs} jobs; {settling} settling steps")
 
 
 def _seeds(text: str) -> range:

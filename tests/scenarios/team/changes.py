@@ -2,12 +2,17 @@
 
 import re
 
-from tests.scenarios.team.records import Resources
+from tests.scenarios.team.records import PATCH, Resources
 from tests.support.worlds.declarations import resource
+from tests.support.worlds.sops import set_secret
 from tests.support.worlds.world import World
 
 ENVIRONMENT = "{{ environment.metadata.name }}"
-RESOURCE_FILES = ("app/version", "*.tf")
+RESOURCE_FILES = ("app/patch", "app/version", "*.tf")
+UNIT_DIRECTORIES = ("app", "cache", "roles", "store")
+SECRETS_FILE = "secrets.yaml"
+TOKEN_COPY = "token.txt"
+"""Tells the oracle a commit's secret. No unit reads it."""
 TOFU_SETTINGS = {"GOGC": "off", "GOMAXPROCS": "1", "TF_DISABLE_PLUGIN_TLS": "1"}
 """These halve the CPU of a short command, which otherwise generates certificates to connect to each provider."""
 
@@ -35,6 +40,17 @@ def release(world: World, number: int) -> None:
 def failing(world: World, number: int) -> None:
     """Release a version whose script fails in `prod` after the version has gone live."""
     world.write("app/version", f"v{number}-failing\n")
+
+
+def patch(world: World, number: int) -> None:
+    """Make a hotfix's edit. It has its own file, so that it never conflicts with a release."""
+    world.write("app/patch", f"patch{number}\n")
+
+
+def rotate(world: World, number: int) -> None:
+    """Replace the secret that `app` receives."""
+    set_secret(world, SECRETS_FILE, "token", f"token-{number:04}")
+    world.write(TOKEN_COPY, f"token-{number:04}")
 
 
 def add(world: World, number: int) -> None:
@@ -94,6 +110,7 @@ WEIGHTS = {
     label: 2,
     release: 6,
     failing: 2,
+    rotate: 1,
     add: 1.5,
     zone: 1,
     replace: 2,
@@ -114,7 +131,8 @@ def declared(text: str) -> Resources:
     text = text.replace("${local.zone}", current_zone)
     # A block's value is the string in its first line.
     values = dict(re.findall(r'"(volume_\w+|label|migration|port)" \{\n.*"(.+)"', text))
-    return values | {"app": text.split()[0], "role": "granted"}
+    patch_level, version = text.split()[:2]
+    return values | {PATCH: patch_level, "app": version, "role": "granted"}
 
 
 def declare_root(world: World, name: str, **spec: object) -> None:

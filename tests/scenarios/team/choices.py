@@ -11,15 +11,17 @@ _FIXES = {"app": "ship:release", "migration": "ship:migrate"}
 
 
 def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
-    """Return a step that is possible now."""
+    """Return a step that is possible now. A history that wants no rollback gets an early hotfix instead."""
     change = random.choices(list(WEIGHTS), list(WEIGHTS.values()))[0].__name__
     waiting = team.runs.having(State.WAITING)
     deployed = team.oracle.deployed
     # An early rollback leaves more steps that could undo it.
     is_urgent = wants_rollback and not team.oracle.rollbacks
-    urgency = 10 if is_urgent else 1
     rollbacks = {"dev": 40, "prod": 200} if is_urgent else {"dev": 1.5, "prod": 2}
-    may_roll_back = wants_rollback and not any("revision" in run.form for run in waiting)
+    may_choose_commit = not any("revision" in run.form for run in waiting)
+    may_roll_back = wants_rollback and may_choose_commit
+    wants_hotfix = not (wants_rollback or team.oracle.hotfixes)
+    urgency = 10 if is_urgent or wants_hotfix else 1
     options = [
         (True, {f"ship:{change}": 5, f"push:{change}": 3, f"bot:{change}": 1.5}),
         (True, {f"open:{change}": 1, f"queue:{change}": 1}),
@@ -33,11 +35,25 @@ def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
         (team.ended_merges(), {"rerun:oldest": 1, "rerun:newest": 0.5}),
         (team.runs.having(State.FAILED, State.REJECTED), {"rerun:failed": 1.5}),
         (team.advice(), {"follow": 5 * urgency}),
+        (may_choose_commit and not is_urgent, {"hotfix": 20 if wants_hotfix else 1.5}),
+        *_repairs(team),
     ]
     for name in ENVIRONMENTS:
         options.append((may_roll_back and team.rollback_target(name), {f"rollback:{name}": rollbacks[name]}))
     weights = {step: weight for is_possible, steps in options if is_possible for step, weight in steps.items()}
     return random.choices(list(weights), list(weights.values()))[0]
+
+
+def _repairs(team: Team) -> list[tuple[object, dict[str, float]]]:
+    """Return the steps that test a rollback or a hotfix, with their conditions and weights."""
+    last = team.runs.last
+    needs_repair = last and (last.workflow == "nyl-verify" or team.oracle.lacks_token("dev"))
+    return [
+        (team.oracle.rollbacks, {"ship:rotate": 3, "reapply:dev": 1.5, "reapply:prod": 1.5, "drift:prod": 0.5}),
+        (team.oracle.hotfix, {"ship:rotate": 5, "reapply:prod": 4, "drift:prod": 4, "ship:backport": 2}),
+        (needs_repair and team.advice(), {"follow": 50}),
+        (team.rotation_advice(), {"follow:rotation": 50}),
+    ]
 
 
 def settling_step(team: Team) -> str | None:

@@ -44,6 +44,12 @@ NAMED = {
     "promotion-after-rollback": "promoted push:release promote rollback:prod promote",
     "rollback-of-both": "promoted push:add promote rollback:dev follow rollback:prod follow",
     "promotion-after-rollback-in-dev": "promoted push:release rollback:dev promote",
+    "rotation-after-rollback": "promoted push:release rollback:dev push:rotate follow",
+    "reapply-after-rollback-of-both": "push:release approve rollback:dev rollback:prod approve reapply:prod approve",
+    "drift-after-hotfix": "promoted hotfix drift:prod follow",
+    "reapply-after-hotfix": "promoted hotfix reapply:prod",
+    "rotation-after-hotfix": "promoted hotfix ship:rotate follow:rotation",
+    "merge-after-hotfix": "hotfix approve ship:docs",
 }
 
 
@@ -59,6 +65,7 @@ class Result:
     """The traceback, if nyl or the simulation crashed."""
     jobs: int = 0
     rollbacks: int = 0
+    hotfixes: int = 0
     checked: Counter[Check] = field(default_factory=Counter)
     log: Log = field(default_factory=Log)
 
@@ -68,7 +75,7 @@ class Result:
 
     def describe(self, *, trace: bool) -> str:
         words = [PROMOTED, *self.steps] if self.is_promoted else self.steps
-        counts = f"jobs={self.jobs} rollbacks={self.rollbacks} settling={len(self.settling)}"
+        counts = f"jobs={self.jobs} rollbacks={self.rollbacks} hotfixes={self.hotfixes} settling={len(self.settling)}"
         if self.settling:
             counts += f" ({' '.join(self.settling)})"
         lines = [f"{'holds' if self.holds else 'FAILS'} {self.history}: '{' '.join(words)}' {counts}"]
@@ -110,6 +117,7 @@ def play(directory: Path, history: str | int, *, release: Path | None = None, le
             result.error = traceback.format_exc()
     result.jobs = team.runs.job_count
     result.rollbacks = team.oracle.rollbacks
+    result.hotfixes = team.oracle.hotfixes
     result.checked = team.oracle.checked
     return result
 

@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 ENVIRONMENTS = ("dev", "prod")
 DRIFTED = "manual"
 """The value of a resource that someone has changed outside nyl."""
+PATCH = "patch"
+"""The resource that a hotfix changes."""
 
 Resources = Mapping[str, str]
 """The value of each resource, such as `{"app": "v1", "volume_a": "type0"}`."""
@@ -19,12 +21,22 @@ def difference(old: Resources, new: Resources) -> Changes:
 
 @dataclass(frozen=True)
 class Commit:
-    """A commit of `main`, whose history is linear, or a pull request's merge commit."""
+    """A commit of `main`, whose history is linear, a hotfix, or a pull request's merge commit."""
 
     sha: str
     subject: str
     resources: Resources
     parent: "Commit | None" = None
+    token: str = ""
+    """The secret. It is not a resource, because a rollback must not restore it."""
+    trees: str = ""
+    """The IDs of the units' directories. An edit can run a unit without changing a resource."""
+    is_hotfix: bool = False
+
+    @property
+    def base(self) -> "Commit":
+        """The commit of `main` that a hotfix branches from, or else this commit."""
+        return self.parent.base if self.is_hotfix else self
 
     @property
     def changes(self) -> Changes:
@@ -45,6 +57,7 @@ class Snapshot:
 
     resources: Resources
     volume_ids: Mapping[str, str]
+    token: str = ""
 
     @property
     def has_drift(self) -> bool:
@@ -60,7 +73,15 @@ class Deployment:
     after: Snapshot
     is_chosen: bool = False
     """Whether a person entered the commit in a form."""
+    is_repair: bool = False
+    """Whether a person only wants to correct drift, deploy a secret or run a unit again."""
+    is_automatic: bool = False
+    """Whether nobody started or reviewed the job."""
     report: str = ""
+    promotion: str = ""
+    """The summary of the promotion that the job deploys."""
+    promotion_advice: str = ""
+    """The report that made a person start that promotion."""
     review: str = ""
     """The plan that the required reviewer approved."""
     advice: str = ""

@@ -40,6 +40,7 @@ class Run:
     """The commit that the form names, or else the event's."""
     advice: str = ""
     is_deliberate: bool = False
+    is_repair: bool = False
     attempt: int = 1
     state: State = State.QUEUED
     is_approved: bool = False
@@ -56,6 +57,10 @@ class Run:
     def environment(self) -> str | None:
         """The environment that a person started the run for."""
         return "prod" if self.workflow == "nyl-promote" else self.form.get("environment")
+
+    @property
+    def is_reapply(self) -> bool:
+        return self.form.get("operation") == "reapply"
 
     @property
     def summary(self) -> str:
@@ -169,11 +174,16 @@ class Runs:
 
     def _deployment(self, run: Run, environment: str) -> Deployment:
         origin = self._origin(run, environment)
+        is_promotion = origin is not None and origin.workflow == "nyl-promote"
         return Deployment(
             environment,
             self._commit(run, environment),
             self._project.snapshot(environment),
             is_chosen=origin is not None and "revision" in origin.form,
+            is_repair=run.is_repair and environment == run.environment,
+            is_automatic=run.event.name == "push" and environment == "dev",
+            promotion=origin.summary if is_promotion else "",
+            promotion_advice=origin.advice if is_promotion else "",
             advice=run.advice if environment == run.environment else "",
             approves=bool(run.form.keys() & {"digests", "id", "teardown"}),
             is_deliberate=run.is_deliberate,
@@ -183,7 +193,7 @@ class Runs:
 
     def _origin(self, run: Run, environment: str) -> Run | None:
         """Return the run that selected the commit. In a promoted environment, an approval continues a promotion."""
-        if environment in self._project.following or "revision" in run.form or run.workflow == "nyl-promote":
+        if environment in self._project.following or run.workflow in ("nyl-operate", "nyl-promote"):
             return run
         return self._promotion
 
@@ -191,12 +201,14 @@ class Runs:
         origin = self._origin(run, environment)
         if origin is None:
             return self._project.commits[0]
-        if origin.workflow == "nyl-promote" and "revision" not in origin.form:
+        if origin.is_reapply or (origin.workflow == "nyl-promote" and "revision" not in origin.form):
             # nyl selects the commit, and the summary names it.
             return self._project.find(texts.source_commit(origin.summary) or origin.commit.sha)
         return origin.commit
 
     def _check_job(self, run: Run, deployment: Deployment) -> None:
+        if deployment.after.token != self._oracle.live[deployment.environment].token:
+            self._log.add(f"      {deployment.environment}: {deployment.after.token}")
         changes = self._oracle.job_ended(deployment)
         if changes:
             self._log.add(f"      {deployment.environment}: {changes}")
@@ -208,6 +220,8 @@ class Runs:
         is_tip = run.commit == self._project.tip
         if run.workflow == "nyl-verify":
             self._oracle.verified(has_passed=run.state is State.PASSED)
+        elif run.is_reapply:
+            self._check_reapply(run)
         elif run.state is State.FAILED:
             is_new_merge = run.event.name == "push" and run.attempt == 1
             if is_new_merge and is_tip and not run.reviews:
@@ -215,6 +229,18 @@ class Runs:
         elif is_tip or not any("SUPERSEDED" in job.text for job in run.jobs.values()):
             for name in sorted(self._shown_as_deployed(run)):
                 self._oracle.passed(name, self._commit(run, name), is_chosen="revision" in run.form)
+                self._check_secret(run, name)
+
+    def _check_reapply(self, run: Run) -> None:
+        is_current = run.event.sha == self._project.tip.sha and run.environment not in run.overtaken
+        if is_current and run.state is not State.WAITING:
+            self._oracle.reapplied(run.environment, has_passed=run.state is State.PASSED)
+        if run.state is State.PASSED:
+            self._check_secret(run, run.environment)
+
+    def _check_secret(self, run: Run, environment: str) -> None:
+        if run.event.sha == self._project.tip.sha:
+            self._oracle.passed_with_newest_secret(environment)
 
     def _shown_as_deployed(self, run: Run) -> set[str]:
         """Return the environments that must match the commit of a run that has not failed."""

@@ -15,10 +15,10 @@ from tests.support.servers.github_server import GitHubServer
 _COMMITTING = ("open", "update", "ship", "bot", "queue", "push")
 STEPS = frozenset(
     {
-        *(f"{step}:{change}" for step in _COMMITTING for change in (*CHANGES, "revert")),
-        *(f"{step}:{environment}" for step in ("rollback", "drift") for environment in ENVIRONMENTS),
+        *(f"{step}:{change}" for step in _COMMITTING for change in (*CHANGES, "revert", "backport")),
+        *(f"{step}:{environment}" for step in ("rollback", "drift", "reapply") for environment in ENVIRONMENTS),
         *("merge", "start", "approve", "approve:oldest", "reject", "promote", "follow", "drift", "reconcile"),
-        *("rerun:failed", "rerun:oldest", "rerun:newest"),
+        *("rerun:failed", "rerun:oldest", "rerun:newest", "hotfix", "follow:rotation"),
     }
 )
 
@@ -28,13 +28,14 @@ class Team:
 
     def __init__(self, project: Project, api: GitHubServer, log: Log) -> None:
         self.project = project
-        self.oracle = Oracle(project.tip, {name: project.snapshot(name) for name in ENVIRONMENTS})
+        self.oracle = Oracle(project.tip, {name: project.snapshot(name) for name in ENVIRONMENTS}, project.following)
         self.runs = Runs(project, api, self.oracle, log)
         self.is_settling = False
         """Whether the team has decided to deploy `main` everywhere."""
         self._api = api
         self._numbers = itertools.count(1)
         self._subjects: dict[str, str] = {}
+        self._plans: dict[int, Run] = {}
 
     def take(self, step: str) -> None:
         method, *arguments = step.split(":")
@@ -133,10 +134,25 @@ class Team:
         else:
             self._dispatch("nyl-promote", {"path": PROMOTION_PATH, **form})
 
-    def follow(self) -> None:
-        """Start the workflow that the last run advises."""
-        if advice := self.advice():
-            self._dispatch(advice.workflow, advice.form, self.runs.last.failure)
+    def hotfix(self) -> None:
+        """Branch from the last commit that worked in `prod`, and deploy that branch."""
+        commit = self.project.push_hotfix(self.oracle.complete["prod"][-1], next(self._numbers))
+        form = {"operation": "deploy", "environment": "prod", "revision": commit.sha, "reason": "Urgent"}
+        self._dispatch("nyl-operate", form)
+
+    def reapply(self, environment: str) -> None:
+        form = {"operation": "reapply", "environment": environment, "unit": "app", "reason": "Restart"}
+        self._dispatch("nyl-operate", form, is_repair=True)
+
+    def follow(self, source: str = "failure") -> None:
+        """Start the workflow that the last run's `failure` or the pull request of a `rotation` advises."""
+        if source == "rotation":
+            if advice := self.rotation_advice():
+                self._dispatch(advice.workflow, advice.form, is_repair=True)
+        elif advice := self.advice():
+            last = self.runs.last
+            is_repair = advice.is_reapply or last.is_repair or last.workflow == "nyl-verify"
+            self._dispatch(advice.workflow, advice.form, last.failure, is_repair=is_repair)
 
     def drift(self, environment: str = "") -> None:
         """Run the nightly drift check, after a manual change if an environment is given."""
@@ -169,7 +185,30 @@ class Team:
         if not self.has_failure():
             return None
         options = [advice for advice in texts.advice_in(self.runs.last.failure) if self._would_follow(advice)]
+        if texts.warns_of_broken_release(self.runs.last.failure):
+            options = self._after_rollback(options)
         return max(options, key=lambda advice: advice.has_digest, default=None)
+
+    def rotation_advice(self) -> texts.Advice | None:
+        """Return a merged pull request's advice for the secret that `prod` lacks, unless `prod` has changed since."""
+        if not self.oracle.lacks_token("prod"):
+            return None
+        for pull in reversed(self._api.pulls):
+            options = texts.advice_in(texts.about_rotation(self._comment(pull)))
+            if options and self.project.find(pull.merge_sha) and "prod" not in self._plans[pull.number].overtaken:
+                return options[0]
+        return None
+
+    def _after_rollback(self, options: list[texts.Advice]) -> list[texts.Advice]:
+        """Resume only with a fix. A new secret cannot wait for one, so the team takes the best step that is printed."""
+        paused = {advice.form.get("environment") for advice in options}.intersection(ENVIRONMENTS)
+        # A promotion names no environment, and either one may have rolled its commit back.
+        unfixed = [name for name in paused or ENVIRONMENTS if self.oracle.lacks_fix(name, self.project.tip)]
+        if self.is_settling or not unfixed:
+            return [advice for advice in options if not advice.is_reapply]
+        if paused and any(map(self.oracle.lacks_token, unfixed)):
+            return [advice for advice in options if advice.is_reapply] or options
+        return []
 
     def _would_follow(self, advice: texts.Advice) -> bool:
         if advice.form.get("operation") in ("hold", "state-forget"):
@@ -198,8 +237,9 @@ class Team:
         self.project.world.git("push", "origin", f"+{sha}:refs/pull/{pull.number}/merge")
         commit = self.project.read_commit(sha, self._subjects[pull.head_sha])
         event = events.pull_request(sha, head=pull.head_sha, base=self.project.tip.sha, number=pull.number)
-        self.runs.start(Run("nyl-plan", event, commit))
-        self.oracle.planned(commit, self._comment(pull), self.project.following)
+        self._plans[pull.number] = Run("nyl-plan", event, commit)
+        self.runs.start(self._plans[pull.number])
+        self.oracle.planned(commit, self._comment(pull))
 
     def _deploy_tip(self, *, is_queued: bool) -> None:
         tip = self.project.tip
@@ -208,12 +248,14 @@ class Team:
         if not is_queued:
             self.runs.advance(run)
 
-    def _dispatch(self, workflow: str, form: dict[str, str], advice: str = "") -> None:
+    def _dispatch(self, workflow: str, form: dict[str, str], advice: str = "", *, is_repair: bool = False) -> None:
         commit = self._revision(form)
         if "revision" in form:
             form = form | {"revision": commit.sha}
+        if form.get("unit", "").startswith("<"):
+            form = form | {"unit": "app"}  # No other unit has a secret.
         event = events.workflow_dispatch(self.project.tip.sha, **form)
-        self.runs.start(Run(workflow, event, commit, advice, is_deliberate=self.is_settling))
+        self.runs.start(Run(workflow, event, commit, advice, is_deliberate=self.is_settling, is_repair=is_repair))
 
     def _comment(self, pull: Pull) -> str:
         return texts.visible("".join(each.body for each in self._api.comments if each.number == pull.number))

@@ -18,6 +18,10 @@ class Advice:
     def has_digest(self) -> bool:
         return any("sha256:" in value for value in self.form.values())
 
+    @property
+    def is_reapply(self) -> bool:
+        return self.form.get("operation") == "reapply"
+
 
 def visible(markdown: str) -> str:
     return re.sub(r"(?s)<!--.*?-->", "", markdown)
@@ -35,6 +39,19 @@ def reported(text: str) -> set[str]:
 
 def mentions_rollback(text: str) -> bool:
     return "rolled back" in text.lower() or "was a rollback" in text
+
+
+def warns_of_broken_release(text: str) -> bool:
+    """Return whether a report says that its step can restore a release that was rolled back."""
+    return "has a fix" in text or "to promote this commit anyway" in text
+
+
+def warns_of_lost_hotfix(text: str) -> bool:
+    return re.search(r"These units go back: [^.]*\bapp\b", text) is not None
+
+
+def about_rotation(comment: str) -> str:
+    return "\n".join(line for line in comment.splitlines() if "NYL-SECRET-ROTATED" in line)
 
 
 def advice_in(text: str) -> list[Advice]:
