@@ -54,6 +54,11 @@ class Phrase:
         return self.text
 
 
+def phrased(text: str, for_people: str) -> Sentence:
+    """Return a string that is `text` in JSON and state, and `for_people` in terminals, logs and comments."""
+    return Sentence(Phrase(text, for_people))
+
+
 UNSET_VARIABLES = Phrase("")
 """Follows the environment variables that a fix asks to set. A preview job adds how to pass them to its workflow."""
 

@@ -67,7 +67,7 @@ def changes_text(changed: Explanation | None, *, with_values: bool = True) -> st
         if old is not None and new is not None and len(old) + len(new) <= _MAX_VALUES_LENGTH:
             clauses[0] += f" from {old} to {new}"
     # A fingerprint follows from the files and values, so it is the reason only if none of them changed.
-    return ", ".join(clauses or changed.other)
+    return ", ".join(clauses or map(reworded, changed.other))
 
 
 def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:

@@ -28,6 +28,7 @@ from nyl.report.reasons import (
     is_denied,
     policy_changes_text,
     policy_sentences,
+    reworded,
     undeclared_environments,
 )
 from nyl.report.shipments import shipments_text
@@ -291,7 +292,7 @@ def explanation_lines(unit: UnitReport) -> list[str]:
     differences = [
         *(f"{field[:1]} {field_path(field[1:], 'spec')}" for field in explanation.fields),
         *(f"{path[:1]} file {path[1:].strip()}" for path in explanation.files),
-        *(f"note: {note}" for note in explanation.other),
+        *(f"note: {reworded(note)}" for note in explanation.other),
     ]
     unchanged = "its own inputs are unchanged" if unit.may_run else "the inputs are unchanged"
     return list(map(one_line, differences)) or [unchanged]
@@ -318,7 +319,7 @@ def policies_text(unit: UnitReport) -> str:
 def preview_notes(preview: Preview) -> list[str]:
     """List the assumed and unknown inputs of a preview, and what a reconcile does if an assumed one changes."""
     inputs = (("assumed", preview.assumed), ("unknown", preview.unknown))
-    notes = [f"{label}: {name}" for label, names in inputs for name in names]
+    notes = [f"{label}: {reworded(name)}" for label, names in inputs for name in names]
     return [*notes, FOLLOW_ON_CHANGES] if preview.assumed else notes
 
 

@@ -12,7 +12,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.pointers import field_path
 from nyl.core.process.cancellation import Job
-from nyl.core.sentences import Sentence
+from nyl.core.sentences import Sentence, phrased
 from nyl.core.structs import replace
 from nyl.engine.commands.driver_plans import (
     DriverPlans,
@@ -369,7 +369,8 @@ class Previews(Struct):
         def key_of(address: UnitAddress) -> str:
             forecast = self._forecast(name, address)
             if forecast.assumed:
-                assumed.append(f"spec.dependsOn (execution key of {address})")
+                label = f"spec.dependsOn (execution key of {address})"
+                assumed.append(phrased(label, f"spec.dependsOn (inputs of {address})"))
             return forecast.key or ""
 
         spec = with_dependency_keys(spec, key_of)
@@ -570,5 +571,10 @@ def _explain_own_inputs(row: UnitReport, ledger: Ledger, *, has_fingerprint: boo
 def _incomparable(unit: str, ledger: Ledger) -> Explanation:
     observed = ledger.observed_of(unit)
     if observed is None or observed.receipt is None or ledger.desired_of(unit) is None:
-        return Explanation(other=("the unit has no receipt to compare with",))
-    return Explanation(other=("the receipt's inputs are no longer stored because a later execution failed",))
+        note = phrased("the unit has no receipt to compare with", "the unit has no deployment to compare with")
+    else:
+        note = phrased(
+            "the receipt's inputs are no longer stored because a later execution failed",
+            "the deployed inputs are no longer stored because a later run failed",
+        )
+    return Explanation(other=(note,))

@@ -13,6 +13,7 @@ from nyl.core import structs
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.masking import combined_masker
 from nyl.core.pointers import field_path, get, join, replace
+from nyl.core.sentences import phrased
 from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Explanation, ValueChange
@@ -303,7 +304,9 @@ def _dependencies(before: Mapping[UnitAddress, str], after: Mapping[UnitAddress,
         if address not in before or address not in after:
             yield f"the rerun dependency on {address} was {'added' if address in after else 'removed'}"
         elif before[address] != after[address]:
-            yield f"the execution key of dependency {address} changed"
+            yield phrased(
+                f"the execution key of dependency {address} changed", f"the inputs of dependency {address} changed"
+            )
 
 
 def _differences(before: object, after: object, pointer: str) -> Iterator[str]:

@@ -34,7 +34,7 @@ from nyl.report.markdown.plan_record import Displayed
 from nyl.report.markdown.plan_sections import SectionedPlan
 from nyl.report.markdown.variants import largest_fitting, new_inputs, planned_values, shortened, variants_text
 from nyl.report.markdown.workflow_approvals import workflow_name
-from nyl.report.reasons import has_policy_result, policy_sentences
+from nyl.report.reasons import has_policy_result, policy_sentences, reworded
 from nyl.report.text import FOLLOW_ON_CHANGES
 from nyl.units.outcomes import SectionKind
 
@@ -359,7 +359,7 @@ def _preview_basis(preview: Preview) -> str:
     opening = "The final plan is created after this unit's producers have run, and may differ."
     if preview.assumed:
         opening += f" {FOLLOW_ON_CHANGES}"
-    assumed = [f"- Assumed: {code(name)}" for name in preview.assumed]
+    assumed = [f"- Assumed: {code(reworded(name))}" for name in preview.assumed]
     unknown = [f"- Unknown until then: {code(name)}" for name in preview.unknown]
     return "\n".join([opening, *assumed, *unknown])
 
@@ -462,7 +462,7 @@ def _changed_inputs(unit: UnitReport) -> str:
     for file in explanation.files:
         path = file[1:].partition(" (of /")[0].strip()
         lines.append(_signed(file, f"file {path}"))
-    lines += [f"# {note}" for note in explanation.other]
+    lines += [f"# {reworded(note)}" for note in explanation.other]
     return "\n".join(line.replace("\n", " ") for line in lines)
 
 

@@ -12,7 +12,7 @@ from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Finding, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
 from nyl.report.markdown.escape import code
-from nyl.report.reasons import is_denied, runs_after_producers, stays_current
+from nyl.report.reasons import is_denied, reworded, runs_after_producers, stays_current
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 _LEAVING = "leaving"
@@ -199,7 +199,7 @@ def _without_resource_actions(unit: UnitReport) -> str:
     """Describe a plan that has no resource actions, either because there are none or because it is only text."""
     lists_resources = unit.resources is not None
     has_text = bool(str(unit.changes).strip())
-    assumed = unit.preview.assumed if unit.preview else ()
+    assumed = list(map(reworded, unit.preview.assumed)) if unit.preview else []
     # "No changes" would mislead, because the plan used values that the producers may change.
     if assumed and (lists_resources or not has_text):
         return f"may change with {enumerated(map(code, assumed), _MAX_INPUTS)}"
