@@ -12,7 +12,7 @@ from nyl.cli.shared.github_run import is_repeated
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.engine.prepare.states import environment_named, state_of
 from nyl.engine.resolution.positions import SourceAncestry
-from nyl.engine.rules.repairs import kept_version
+from nyl.engine.rules.kept_versions import kept_version
 from nyl.project.units import is_forward_only
 
 

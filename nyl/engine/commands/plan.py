@@ -63,10 +63,10 @@ from nyl.engine.resolution.source_checks import undone_hotfix
 from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
 from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.kept_versions import kept_hotfix
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
 from nyl.engine.rules.pauses import deferred
 from nyl.engine.rules.permissions import Permission
-from nyl.engine.rules.repairs import kept_hotfix
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.rules.teardown import (
     Permissions,

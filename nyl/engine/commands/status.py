@@ -32,9 +32,9 @@ from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.deployment import failed_executions, is_failed_deployment, retried_units, stored_failures
+from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.pauses import deferred, pause_warning, resume_step
-from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait

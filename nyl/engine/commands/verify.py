@@ -45,8 +45,8 @@ from nyl.engine.rules.attempts import predates_clone_checkouts, predates_empty_s
 from nyl.engine.rules.attestations import environment_attestation_reports, unit_attestation_reports, upstream_runs
 from nyl.engine.rules.conditions import failed_attestations
 from nyl.engine.rules.holds import effective_policy, repair_of
+from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.next_steps import redeploy_command
-from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.run.transaction import RunDescription, Transaction, decide_and_write, trailers
 from nyl.project.config import SecretsProviderKind
 from nyl.project.resources import DriftRepair

@@ -21,9 +21,9 @@ from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.deployment import failed_executions
+from nyl.engine.rules.kept_versions import keeping_version, kept_version
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
-from nyl.engine.rules.repairs import keeping_version, kept_version
 from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import IMAGE_KIND, is_forward_only

@@ -52,11 +52,11 @@ from nyl.engine.rules.deployment import undeployed_units
 from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.former_units import as_released, former_units, without_recorded
 from nyl.engine.rules.holds import DeclaredKinds, HeldDeclaration, with_pending
+from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written_documents
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.pauses import pause_warning, resume_step, resumed_warning, source_step
-from nyl.engine.rules.repairs import keeping_version, kept_hotfix
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.pauses import PauseChange, is_deployed

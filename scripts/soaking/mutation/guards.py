@@ -52,7 +52,7 @@ GUARDS: dict[str, str] = {
     "git/remote/stalls": "",
     # Rollbacks
     "rules/pauses": "pause_warning resume_step",
-    "rules/repairs": "keeping_version",
+    "rules/kept_versions": "keeping_version",
     "run/pauses": "plan_warnings",
     "rules/rollbacks": "",
     "rules/lost_resources": "",

@@ -8,6 +8,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, command
+from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix, kept_version
 from nyl.engine.rules.pauses import (
     AFTER_PAUSE,
     Move,
@@ -19,7 +20,6 @@ from nyl.engine.rules.pauses import (
     resume_step,
     stops_job,
 )
-from nyl.engine.rules.repairs import keeping_version, kept_hotfix, kept_version
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import SourceOverride
 
