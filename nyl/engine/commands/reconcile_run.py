@@ -54,7 +54,7 @@ from nyl.engine.rules.teardown import Permissions, TeardownStatus
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.newer_tip import check_tip
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
-from nyl.engine.run.pauses import PauseChange, pause_change
+from nyl.engine.run.pauses import PauseChange, check_hotfix, pause_change
 from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run
 from nyl.engine.run.survey import read_rotations, resolve_environment
@@ -339,6 +339,7 @@ class ReconcileRun(Run):
         if tip is not None:
             self._warnings += tip.warnings
         self._check_pause()
+        check_hotfix(self._warnings, self._plan, self._request.job_limits)
         limit_work(own, self._resolver, self._lifecycle, tip, self._shown, no_destroy=self._request.no_destroy)
 
     def _check_pause(self) -> None:

@@ -22,9 +22,18 @@ _PLAN_TEXT = b'          "changes": '
 """Starts the line with a unit's plan text in a report that begins with `_FIRST_LINES`."""
 
 
+class _Diagnostic(Struct, frozen=True):
+    code: str
+
+
 class _Section(Struct, frozen=True):
     units: Mapping[str, ReviewedUnit]
     project: str | None = None
+    diagnostics: tuple[_Diagnostic, ...] = ()
+
+    @property
+    def removes_hotfix(self) -> bool:
+        return any(each.code == Code.SOURCE_OVERRIDE_ENDED.value for each in self.diagnostics)
 
 
 class _Document(Struct, frozen=True, rename="camel"):
@@ -56,7 +65,7 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
             raise invalid(f"has no usable plan for {name}: planning failed, or used --teardown or an older nyl")
         if sections[name].project != project:
             raise invalid("belongs to another project")
-    return {name: ReviewedPlan(digest, sections[name].units) for name in names}
+    return {name: ReviewedPlan(digest, sections[name].units, sections[name].removes_hotfix) for name in names}
 
 
 def read_report_file(file: Path) -> tuple[bytes, str]:

@@ -57,6 +57,8 @@ class ReviewedPlan(Struct, frozen=True):
 
     digest: str
     units: Mapping[str, ReviewedUnit]
+    removes_hotfix: bool = False
+    """Whether the plan warned with NYL-SOURCE-OVERRIDE-ENDED."""
 
 
 class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):

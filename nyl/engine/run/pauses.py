@@ -1,10 +1,11 @@
-"""Find out how a reconcile, or the plan of one, changes an environment's pause."""
+"""Find out how a reconcile, or the plan of one, changes an environment's pause, and whether its job must stop."""
 
-from collections.abc import Set
+from collections.abc import Iterable, Set
 
 from msgspec import Struct
 
-from nyl.core.diagnostics import Diagnostic
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.engine.model.requests import JobLimits
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -14,6 +15,7 @@ from nyl.engine.resolution.positions import SourceAncestry, read_position
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules import pauses as rules
 from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.state.model.documents import ObservedUnit, Pause, SourceOverride
 
 
@@ -115,6 +117,21 @@ def pause_change(
         # A worktree snapshot is compared by its base, but recorded as itself.
         override = replace(override, source_commit=source.commit)
     return PauseChange(before, override, has_work=bool(work))
+
+
+def check_hotfix(warnings: Iterable[Diagnostic], plan: ReviewedPlan | None, limits: JobLimits) -> None:
+    """Raise NYL-SOURCE-SUPERSEDED if a job would remove a hotfix that was deployed while it waited for its reviewer."""
+    if not limits.obeys_pause or plan is None or plan.removes_hotfix:
+        return
+    for warning in warnings:
+        if warning.code is Code.SOURCE_OVERRIDE_ENDED:
+            raise NylError(
+                Code.SOURCE_SUPERSEDED,
+                "This run made no changes, because its plan did not show that it removes a hotfix from "
+                f"{warning.environment}.",
+                "merge the hotfix; to remove it instead, choose `Re-run all jobs` and review the new plan",
+                environment=warning.environment,
+            )
 
 
 def is_deployed(resolution: Resolution, observed: ObservedUnit | None) -> bool:

@@ -5,14 +5,16 @@ from unittest.mock import patch
 
 import pytest
 
-from nyl.core.diagnostics import NylError
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.requests import JobLimits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.pauses import SourcePosition
-from nyl.engine.run.pauses import PauseChange, is_deployed, pause_change
+from nyl.engine.rules.reviewed_plan import ReviewedPlan
+from nyl.engine.run.pauses import PauseChange, check_hotfix, is_deployed, pause_change
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import EnvironmentRecord, Pause, SourceOverride
 from tests.engine.builders import (
@@ -132,6 +134,18 @@ def test_a_rollback_stops_a_job(limits, message):
 )
 def test_a_job_within_its_limits_starts(before, source, limits):
     PauseChange(before, has_work=True).check(prepared(source), limits, promotion_sequence=0)
+
+
+def test_a_job_removes_a_hotfix_only_if_its_plan_warned():
+    removal = Diagnostic(Code.SOURCE_OVERRIDE_ENDED, "web goes back", "merge it", Severity.WARNING, "dev")
+    plan = ReviewedPlan(KEY, {})
+    job = JobLimits(obeys_pause=True)
+    check_hotfix([removal], replace(plan, removes_hotfix=True), job)
+    check_hotfix([removal], None, job)
+    check_hotfix([removal], plan, JobLimits())
+    check_hotfix([replace(removal, code=Code.SECRET_ROTATED)], plan, job)
+    with pytest.raises(NylError, match="removes a hotfix from dev"):
+        check_hotfix([removal], plan, job)
 
 
 @pytest.mark.parametrize(
