@@ -351,7 +351,7 @@ def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback
         Code.PROMOTE_ROLLBACK,
         f"Because {promotion} was a rollback, the next one requires an explicit version and a reason.",
         Sentence(
-            "choose a commit ",
+            "choose a commit with a fix ",
             Phrase(listing, in_workflow=f"that {path.from_environment} has deployed"),
             ", then run ",
             command("promote", path=path.name, revision="COMMIT", reason="TEXT"),
