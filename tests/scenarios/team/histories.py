@@ -50,6 +50,8 @@ NAMED = {
     "reapply-after-hotfix": "promoted hotfix reapply:prod",
     "rotation-after-hotfix": "promoted hotfix ship:rotate follow:rotation",
     "merge-after-hotfix": "hotfix approve ship:docs",
+    "old-gate-after-hotfix": "push:release hotfix approve approve",
+    "unfixed-promotion": "promoted push:release promote rollback:prod push:docs promote follow",
 }
 
 

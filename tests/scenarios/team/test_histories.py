@@ -11,6 +11,12 @@ SETTLING = {
     "fix-after-rollback": "follow approve",
     "late-rollback": "reconcile",
     "promotion-after-rollback": "follow follow",
+    "rotation-after-rollback": "reconcile follow promote",
+    "reapply-after-rollback-of-both": "reconcile follow approve",
+    "drift-after-hotfix": "promote",
+    "reapply-after-hotfix": "promote",
+    "rotation-after-hotfix": "promote",
+    "old-gate-after-hotfix": "reconcile approve",
 }
 """The steps that the team needs after each history to get `main` deployed."""
 

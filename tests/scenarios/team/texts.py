@@ -43,7 +43,7 @@ def mentions_rollback(text: str) -> bool:
 
 def warns_of_broken_release(text: str) -> bool:
     """Return whether a report says that its step can restore a release that was rolled back."""
-    return "has a fix" in text or "to promote this commit anyway" in text
+    return any(words in text for words in ("commit has a fix", "commit with a fix", "promote this commit anyway"))
 
 
 def warns_of_lost_hotfix(text: str) -> bool:
