@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from nyl.core.clock import Instant
 from nyl.core.text import counted
-from nyl.engine.model.results import Facts, UnitReport, UnitRunFacts, UnitState
+from nyl.engine.model.results import Facts, Result, UnitReport, UnitRunFacts, UnitState
 
 SHORT_ID_LENGTH = 8
 _TIME_UNITS = {"year": 365 * 86400, "month": 30 * 86400, "day": 86400, "hour": 3600, "minute": 60}
@@ -45,6 +45,11 @@ def run_text(run: UnitRunFacts | None, facts: Facts | None) -> str:
 def person(identity: str) -> str:
     """Remove the email address from `Name <email>`."""
     return re.sub(r" <[^<>\s@]*@[^<>\s]*>", "", identity)
+
+
+def result_word(result: str) -> str:
+    """Word a unit's result for people, to whom "released" means shipped."""
+    return "removed (resources kept)" if result == Result.RELEASED else str(result)
 
 
 def state_word(unit: UnitReport) -> str:

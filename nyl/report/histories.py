@@ -3,10 +3,11 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.commands.state import PastTransition
 from nyl.engine.model.results import Facts, Report, Result
-from nyl.report.facts import SHORT_ID_LENGTH, commit_title, counts_text, person, time_text
+from nyl.report.facts import SHORT_ID_LENGTH, commit_title, counts_text, person, result_word, time_text
 from nyl.report.tables import table
 from nyl.report.terminal import one_line
 from nyl.report.text import report_text
@@ -30,7 +31,7 @@ def history_text(transitions: Sequence[PastTransition], unit: str | None = None,
                 person(transition.author),
                 ": ".join(filter(None, (transition.operation, _results(transition, unit)))),
             )
-            for transition in transitions
+            for transition in map(_worded, transitions)
         ]
         notes = [commit_title(transition.source or "", facts) for transition in transitions]
         return table(("SOURCE", "WHEN", "BY", "OPERATION"), described, notes)
@@ -62,6 +63,10 @@ def lease_text(report: Report) -> str:
         for broken in details["breaks"]
     ]
     return "".join(f"{one_line(line)}\n" for line in lines)
+
+
+def _worded(transition: PastTransition) -> PastTransition:
+    return replace(transition, results={unit: result_word(result) for unit, result in transition.results.items()})
 
 
 def _results(transition: PastTransition, unit: str | None) -> str:

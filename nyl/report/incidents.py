@@ -44,10 +44,10 @@ def review_advice(incident: Incident) -> str:
 
 
 def follow_up(incident: Incident) -> str:
-    """Return the sentence that follows a rollback which the next ordinary run would undo, or ''."""
+    """Return the sentences that follow a rollback which the next ordinary run would undo, or ''."""
     if not any(step.has("source") for step in incident.rollback):
         return ""
-    return f"A plain reconcile undoes the rollback until its source has a fix or {safe_revert(incident)}."
+    return revert_advice("Then fix or revert the change, or the next reconcile deploys it again.", incident)
 
 
 def next_merge_advice(incident: Incident, *, pauses: bool) -> list[str]:
@@ -55,16 +55,17 @@ def next_merge_advice(incident: Incident, *, pauses: bool) -> list[str]:
     if not incident.rollback[-1].has("source"):
         return []
     if pauses:
-        return [f"The rollback pauses automatic deployments until you approve a fix, or merge {safe_revert(incident)}."]
-    return [NEXT_MERGE, f"Make that merge a fix or {safe_revert(incident)}."]
+        advice = "The rollback pauses automatic deployments until you approve a fix, or merge a revert."
+        return [revert_advice(advice, incident)]
+    return [NEXT_MERGE, revert_advice("Make that merge a fix or a revert.", incident)]
 
 
-def safe_revert(incident: Incident) -> str:
-    """Return the words for a revert that keeps the applied migrations, and can drop one that failed."""
+def revert_advice(advice: str, incident: Incident) -> str:
+    """Add to the advice that a revert must keep the applied migrations. It can drop one that failed."""
     if not incident.forward_only:
-        return "a revert"
+        return advice
     names = enumerated(f"`{unit}`" for unit in incident.forward_only)
-    return f"a revert that keeps the files already applied by the forward-only {names}"
+    return f"{advice} Keep the files that {names} already applied."
 
 
 def precautions(incident: Incident) -> list[str]:

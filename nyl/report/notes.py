@@ -71,7 +71,8 @@ def row_notes(
 
     # On a terminal, a plan or a result lists only what the run does.
     if unit.nyl_version and (medium is not Medium.TERMINAL or isinstance(unit.verdict, UnitState)):
-        notes.append(f"receipt written by nyl {unit.nyl_version}")
+        label = "receipt written by" if medium is Medium.PIPE else "deployed with"
+        notes.append(f"{label} nyl {unit.nyl_version}")
     return "; ".join(filter(None, notes))
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from nyl.core.clock import Instant
 from nyl.core.sentences import command
+from nyl.core.text import enumerated
 from nyl.engine.model.results import Report
 from nyl.report.facts import person, time_text
 from nyl.report.terminal import one_line, terminal_width, wrapped
@@ -31,6 +32,19 @@ def detail_lines(report: Report) -> Iterator[str]:
             yield one_line(f"  {name}: {text}")
         elif is_piped or (name not in _STATE_COMMITS and value not in (None, [], (), {})):
             yield from _field_lines(name, value, "  ")
+
+
+def initialization_text(report: Report) -> str:
+    """Return the sentence that a successful `nyl state init` prints on a terminal."""
+    created = enumerated(section.environment for section in report.environments if section.written)
+    existing = enumerated(section.environment for section in report.environments if not section.written)
+    if not created:
+        sentence = f"nyl's state already exists for {existing}."
+    elif existing:
+        sentence = f"Created nyl's state for {created}; it already exists for {existing}."
+    else:
+        sentence = f"Created nyl's state for {created}."
+    return "".join(f"{line}\n" for line in wrapped(sentence))
 
 
 def _field_lines(name: str, value: Any, indent: str) -> Iterator[str]:
@@ -85,7 +99,7 @@ def _cleared(subject: str, details: Mapping[str, Any], report: Report) -> Iterat
     if condition := details.get("condition"):
         yield f"{subject} is no longer marked as {condition['state']} ({condition['reason']})."
     if "unchanged" in details:
-        yield f"{subject} keeps its receipt, and runs again only if its inputs differ from that receipt's."
+        yield f"{subject} keeps its last successful result, and runs again only if its inputs have changed since."
     for checkpoint in details.get("evidence", ()):
         finished = f" {_when(checkpoint['finishedAt'], report)}" if checkpoint["finishedAt"] else ""
         yield f"Run {checkpoint['run']} recorded `{checkpoint['result']}`{finished}: {checkpoint['why']}."

@@ -39,7 +39,7 @@ def quieted(report: Report) -> Report:
 
 
 def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
-    units = {unit.unit: _with_kept_resources(unit) for unit in section.units}
+    units = {unit.unit: unit for unit in section.units}
     reasons = {entry.unit: _WHY_LEFT[entry.why] for entry in section.leaving}
 
     def repeats_rows(diagnostic: Diagnostic) -> bool:
@@ -57,13 +57,7 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
 
     kept = (each for each in with_single_fixes(section.diagnostics) if not repeats_rows(each))
     diagnostics = tuple(_with_merged_removals(kept, reasons, units))
-    return replace(section, units=tuple(units.values()), diagnostics=diagnostics)
-
-
-def _with_kept_resources(unit: UnitReport) -> UnitReport:
-    if unit.verdict is not Result.RELEASED or unit.detail:
-        return unit
-    return replace(unit, detail="its resources were kept")
+    return replace(section, diagnostics=diagnostics)
 
 
 def _with_merged_removals(

@@ -80,7 +80,19 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
         if unit is not None and isinstance(message, Sentence):
             parts = (pointer_to(str(part), diagnostics) or reworded(part, unit.changed) for part in message.parts)
             message = message.separator.join(parts)
+        elif diagnostic.unit:
+            message = reworded(message)
         yield replace(diagnostic, message=message)
+
+
+def with_worded_messages(report: Report) -> Report:
+    """Reword the reasons that units' diagnostics quote, without naming changed values, which may be sensitive."""
+
+    def worded(diagnostic: Diagnostic) -> Diagnostic:
+        return replace(diagnostic, message=reworded(diagnostic.message)) if diagnostic.unit else diagnostic
+
+    sections = (replace(each, diagnostics=tuple(map(worded, each.diagnostics))) for each in report.environments)
+    return replace(report, environments=tuple(sections))
 
 
 def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:

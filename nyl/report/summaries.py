@@ -8,12 +8,21 @@ from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import CommandLine
 from nyl.core.text import enumerated
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport, UnitState
+from nyl.engine.model.results import (
+    Action,
+    EnvironmentReport,
+    Finding,
+    Report,
+    ReportKind,
+    Result,
+    UnitReport,
+    UnitState,
+)
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.lost_resources import lost_resources
 from nyl.engine.rules.next_steps import approval_argument
 from nyl.project.units import TERRAFORM_KINDS
-from nyl.report.facts import counts_text, state_word
+from nyl.report.facts import counts_text, result_word, state_word
 from nyl.report.reasons import failed_checks_clause, has_policy_result, is_denied, runs_after_producers
 from nyl.report.terminal import colored, one_line, wrapped
 from nyl.units.outcomes import ResourceAction
@@ -246,8 +255,10 @@ def _planned(unit: UnitReport) -> str:
 def _result(unit: UnitReport) -> str:
     if unit.cause is Cause.NEWER_COMMIT:
         return _SUPERSEDED
+    if unit.verdict is Finding.ERROR:
+        return "could not be checked"
     if unit.verdict is not Result.CURRENT:
-        return unit.verdict.value
+        return result_word(unit.verdict)
     return "renamed" if unit.moved_from else "unchanged"
 
 

@@ -17,6 +17,7 @@ from nyl.report.facts import (
     counts_text,
     pending_state,
     person,
+    result_word,
     run_text,
     state_word,
     time_text,
@@ -99,7 +100,6 @@ def terminal_overview(report: Report) -> Iterator[str]:
             table(("ENVIRONMENT", "STATE", "DEPLOYED", "UNITS"), rows, notes) if rows else "",
             table(("ENVIRONMENT", "ATTESTATIONS"), attested) if attested else "",
             _promotions(sections, facts),
-            *map(_rollback, sections),
         )
     )
 
@@ -112,6 +112,11 @@ def environment_state(section: EnvironmentReport) -> str:
     words = set(map(state_word, section.units))
     urgent = ("blocked", "running", "awaiting-approval", "drifted", "held", "pending-teardown", "tearing-down")
     return next((word for word in urgent if word in words), pending_state(section.units))
+
+
+def terminal_rollbacks(report: Report) -> str:
+    """Return the rollback of each failed environment. It follows the errors, which often have a simpler fix."""
+    return "".join(_separated(map(_rollback, report.environments)))
 
 
 def rollbacks_text(report: Report) -> str:
@@ -288,11 +293,10 @@ def _results(section: EnvironmentReport, report: Report) -> Iterator[str]:
     yield _attestations(section)
     yield from _pending_changes(units)
     yield from map(policies_text, units)
-    yield _rollback(section)
 
 
 def _result_word(unit: UnitReport) -> str:
-    return "superseded" if unit.cause is Cause.NEWER_COMMIT else unit.verdict.value
+    return "superseded" if unit.cause is Cause.NEWER_COMMIT else result_word(unit.verdict)
 
 
 def _pending_changes(units: Iterable[UnitReport]) -> Iterator[str]:
@@ -326,7 +330,6 @@ def _status(section: EnvironmentReport, report: Report) -> Iterator[str]:
     )
     yield from (_attestations(section), _promotions([section], facts))
     yield from _pending_changes(section.units)
-    yield _rollback(section)
 
 
 def _table(units: Iterable[UnitReport], columns: dict[str, Callable[[UnitReport], str | None]]) -> str:

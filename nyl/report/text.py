@@ -33,7 +33,7 @@ from nyl.report.reasons import (
 )
 from nyl.report.shipments import shipments_text
 from nyl.report.tables import table
-from nyl.report.terminal import colored, inert_lines, one_line, wrapped
+from nyl.report.terminal import colored, inert_lines, one_line, terminal_width, wrapped
 
 _TEARDOWNS = (Action.TEARDOWN, Result.PENDING_TEARDOWN, Result.TEARING_DOWN)
 FOLLOW_ON_CHANGES = (
@@ -127,8 +127,10 @@ def _with_units(report: Report, change: Callable[[EnvironmentReport, UnitReport]
 
 
 def _operation(report: Report) -> str:
-    from nyl.report.operations import detail_lines
+    from nyl.report.operations import detail_lines, initialization_text
 
+    if report.operation == "state-init" and terminal_width() is not None and _succeeded(report):
+        return initialization_text(report)
     words = report.operation or ""
     environments = " ".join(section.environment for section in report.environments)
     head = " ".join(part for part in (words, environments) if part)
@@ -253,8 +255,9 @@ def _commits(section: EnvironmentReport, kind: ReportKind) -> str:
         return _fields({"source": section.source})
     if not _was_read(section):
         return ""
-    if not section.written:
-        return _fields({"run": section.run, "source": section.source}) if _left_unrecorded(section) else "no changes\n"
+    if not section.written and not _left_unrecorded(section):
+        # Next to a failed or waiting unit, a bare "no changes" would read as success.
+        return "no changes\n" if section.exit is Exit.OK else "no changes to nyl's state\n"
     return _fields(
         {
             "run": section.run,

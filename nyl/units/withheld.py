@@ -169,17 +169,25 @@ class Choices(Struct, frozen=True):
             listing = f"allow it in the environment's `spec.admission.passthrough`, {listing}"
         unsetting = "unset it on the runner, or set it to `null` in `spec.env.values`"
         fix = f"to use it in this unit, {withheld.alternative or listing}; to run without it, {unsetting}"
+        return self._with_default_note(fix)
+
+    def _with_default_note(self, fix: str) -> str:
         return f"{fix}; a new `spec.env` must repeat the default from nyl.toml" if self.inherits_env else fix
 
     def warning(self, withheld: Withheld) -> Diagnostic:
         """Return the warning for a variable that does not stop the unit."""
-        fix = self.fix(withheld)
-        if self.is_editable:
-            fix += "; a change to `spec.env` runs the unit again"
         # `runner.variables` would bypass the environment's `admission`.
         if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
-            sharing = "add it to `runner.variables` in nyl.toml, which passes it to every unit and reruns none"
-            fix = f"{sharing}; or, {fix}"
+            fix = f"to pass {withheld.variable} to every unit, add it to `runner.variables` in nyl.toml"
+            if self.is_editable:
+                fix += "; for this unit only, add it to `spec.env.optional`, which runs the unit again"
+                fix = self._with_default_note(fix)
+            else:
+                fix += "; to run without it, unset it"
+        else:
+            fix = self.fix(withheld)
+            if self.is_editable:
+                fix += "; a change to `spec.env` runs the unit again"
         return Diagnostic(Code.VARIABLE_WITHHELD, f"{withheld.problem}.", fix, Severity.WARNING)
 
 

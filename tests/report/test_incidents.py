@@ -26,7 +26,7 @@ from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
 from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.workflow_approvals import WaitingUnit
-from nyl.report.terminal_layout import rollbacks_text, terminal_chunks, terminal_overview
+from nyl.report.terminal_layout import rollbacks_text, terminal_chunks, terminal_rollbacks
 from nyl.report.text import overview_text, report_text
 from tests.report.builders import reconciled, warning
 from tests.support.gfm import without_a_click
@@ -53,18 +53,17 @@ def status(incident: Incident | None) -> Report:
 
 def test_a_terminal_shows_both_commits_and_commands_that_stop_at_an_error() -> None:
     assert "Attempted:     22222222\nLast complete: 11111111\n" in "".join(terminal_chunks(status(PROMOTED)))
-    for layout in (terminal_chunks, terminal_overview):
-        text = "".join(layout(status(PROMOTED)))
-        assert f"  {PROMOTE.line} &&\n  {RETRY.line} &&\n  nyl reconcile -e prod --no-destroy\n" in text
+    text = terminal_rollbacks(status(PROMOTED))
+    assert f"  {PROMOTE.line} &&\n  {RETRY.line} &&\n  nyl reconcile -e prod --no-destroy\n" in text
 
 
 def test_the_risk_and_the_plan_precede_the_commands_and_a_revert_follows_them() -> None:
     plan, reconcile = (command(name, "prod", source=GOOD.source_commit) for name in ("plan", "reconcile"))
     report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), review=plan))
-    for text in ("".join(terminal_chunks(report)), markdown_text(report, MarkdownContext()), html_text(report)):
+    for text in (terminal_rollbacks(report), markdown_text(report, MarkdownContext()), html_text(report)):
         assert max(text.index("delete resources"), text.index(plan.line)) < text.index(reconcile.line)
-        assert text.index(reconcile.line) < text.index("or a revert")
-    assert "a revert" not in "".join(terminal_chunks(status(PROMOTED)))
+        assert text.index(reconcile.line) < text.index("fix or revert")
+    assert "revert" not in terminal_rollbacks(status(PROMOTED))
 
 
 @pytest.mark.parametrize("incident", [PROMOTED, None])
@@ -82,7 +81,7 @@ def test_a_pending_rotation_is_the_first_advice() -> None:
     rotation = Diagnostic(Code.SECRET_ROTATED, "db has an old value", Sentence("run ", reapply), Severity.WARNING)
     (section,) = status(PROMOTED).environments
     report = Report(ReportKind.STATUS, (replace(section, diagnostics=(rotation,)),))
-    for text in ("".join(terminal_chunks(report)), markdown_text(report, MarkdownContext()), html_text(report)):
+    for text in (terminal_rollbacks(report), markdown_text(report, MarkdownContext()), html_text(report)):
         assert text.index("A rotated secret") < text.index(PROMOTE.line)
 
 
@@ -132,7 +131,7 @@ def test_a_revert_must_keep_the_applied_migrations() -> None:
     reconcile = command("reconcile", "prod", source=GOOD.source_commit)
     report = status(Incident("2" * 40, GOOD, rollback=(reconcile,), forward_only=("db",)))
     for context in (WORKFLOWS, MarkdownContext()):
-        assert "keeps the files already applied by the forward-only `db`" in markdown_text(report, context)
+        assert "Keep the files that `db` already applied" in markdown_text(report, context)
 
 
 def test_a_job_offers_the_failed_commit_only_as_an_alternative_to_a_new_one() -> None:

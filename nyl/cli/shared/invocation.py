@@ -176,11 +176,14 @@ def _with_result_layout(view: View, kind: ReportKind) -> View:
 
 
 def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the summary below the report on a terminal, or on stderr after a log's progress lines."""
+    """Print the rollbacks and the summary last on a terminal, or on stderr after a log's progress lines."""
     if view.is_interactive and view.summary is not None:
         from nyl.report.quiet import quieted
+        from nyl.report.terminal_layout import terminal_rollbacks
 
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
+            if rollbacks := terminal_rollbacks(report):
+                view.write(f"\n{rollbacks}")
             if summary := view.summary(quieted(report)):
                 view.write(f"\n{summary}")
     elif view.form is Form.TEXT and kind in _RESULT_KINDS and view.progress is not ProgressMode.OFF:

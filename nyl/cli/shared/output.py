@@ -27,7 +27,7 @@ from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Report, ReportKind
 from nyl.report.documents import json_chunks, report_document
-from nyl.report.reasons import displayed_severity, worded_diagnostics
+from nyl.report.reasons import displayed_severity, with_worded_messages, worded_diagnostics
 from nyl.report.terminal import diagnostics_text, formatting_for
 from nyl.report.text import report_chunks
 
@@ -381,6 +381,8 @@ def _write_target(
 
     is_json = target.form is TargetForm.JSON
     worded = _worded(report, environ, is_quiet=not is_json)
+    if is_json and _ACTION_COMMAND in environ:  # the Action turns this file's diagnostics into annotations
+        worded = with_worded_messages(worded)
     published = without_runner_values(worded, environ, public, secrets, keeps_outputs=is_json)
     try:
         _write_file(target.path, _target_chunks(published, target.form, environ))

@@ -449,7 +449,7 @@ def _value(
     workspace.listener(
         Diagnostic(
             Code.VALUE_UNRESOLVED,
-            f"Using the last recorded value of {reference}: {production.reason}.",
+            Sentence(f"Using the last recorded value of {reference}: ", production.reason, "."),
             update,
             Severity.WARNING,
             environment,
@@ -478,7 +478,7 @@ def _obstacle(workspace: Workspace, producer: UnitAddress, snapshot: StateSnapsh
         return Unavailable(f"{producer} is no longer part of its environment")
     if resolution.decision.readable:
         return None
-    return Unavailable(f"the receipt of {producer} is not current: {resolution.decision.reason}")
+    return Unavailable(Sentence(f"{producer} is not current: ", resolution.decision.reason))
 
 
 def _last_production(unit: str, observed: ObservedUnit | None, read: ArtifactReader) -> ProducerReceipt | None:
@@ -491,7 +491,7 @@ def _last_production(unit: str, observed: ObservedUnit | None, read: ArtifactRea
 def _unresolved(environment: str, reference: Reference, production: Unavailable, update: str) -> NylError:
     return NylError(
         Code.VALUE_UNRESOLVED,
-        f"Cannot resolve {reference}: {production.reason}.",
+        Sentence(f"Cannot resolve {reference}: ", production.reason, "."),
         Sentence(update, "; --allow-stale prints the last recorded value"),
         environment=environment,
         unit=reference.producer.unit,

@@ -199,7 +199,7 @@ def unchanged(snapshot: StateSnapshot, unit: str, reason: str) -> StateChange:
         fix = Sentence("run ", abandon_command(document.unit), " first")
         raise _refused(snapshot, unit, f"{subject} is being torn down.", fix)
     if observed is None or observed.receipt is None:
-        message = f"{subject} has never succeeded, so it has no receipt to keep."
+        message = f"{subject} has never succeeded, so it has no earlier result to keep."
         forget = Sentence("to drop it without a teardown, run ", command("state forget", environment, unit=unit))
         raise _refused(snapshot, unit, message, forget if document.deletion else _retry_fix(snapshot, unit))
     if observed.condition is None and not has_attempt(document, observed):

@@ -13,6 +13,7 @@ from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.commands.verify_reports import (
+    NOT_DEPLOYED,
     DriftedUnit,
     ReceiptVerification,
     changed_attestations,
@@ -192,7 +193,7 @@ class _Verification:
         named = self._only or frozenset()
         check_unit_names(self._name, named, {*snapshot.desired, *declared})
         return {
-            name: UnitReport(name, declared[name].kind, Finding.UNVERIFIED, detail="it has no receipt")
+            name: UnitReport(name, declared[name].kind, Finding.UNVERIFIED, detail=NOT_DEPLOYED)
             for name in named.difference(snapshot.desired)
         }
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import Sentence, command
+from nyl.core.sentences import Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
@@ -37,6 +37,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
 _COUNTED = (Finding.DRIFTED, Finding.ERROR)
+NOT_DEPLOYED = phrased("it has no receipt", "it is not deployed yet")
 _DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
 _UNCHECKED = (Finding.UNVERIFIED, Finding.ERROR)
 _FAILED_CHECKS = "failedChecks"
@@ -123,13 +124,13 @@ def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_
     """Return why a unit cannot be verified, or None if it can."""
     receipt = observed.receipt if observed else None
     if receipt is None or observed is None:
-        return "it has no receipt"
+        return NOT_DEPLOYED
     if document.lifecycle not in _DEPLOYED:
         return f"it is {document.lifecycle.value}"
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
     if receipt.execution_key != document.execution_key or has_attempt(document, observed):
-        return "its receipt is out of date"
+        return phrased("its receipt is out of date", "its latest changes are not deployed")
     return None if can_verify else f"it is {with_article(document.unit.kind)} that does not support verification"
 
 
@@ -205,7 +206,9 @@ def discard_outdated_results(
         and (not look.attestations or look.upstream.items() >= upstream_runs(snapshot, look.unit).items())
     )
     outdated = {look.unit for look in looks} - {look.unit for look in valid}
-    changed = "its receipt or a dependency's changed while it was verified"
+    changed = phrased(
+        "its receipt or a dependency's changed while it was verified", "it or a dependency changed during the check"
+    )
     reports = tuple(
         replace(report, verdict=Finding.UNVERIFIED, detail=changed, health=None, failed_checks={})
         if report.unit in outdated
@@ -246,7 +249,7 @@ def unconfirmed_drift_warning(environment: str, row: UnitReport, drift: str) -> 
     cause = "the check failed" if row.verdict is Finding.ERROR else row.detail
     return Diagnostic(
         Code.VERIFY_DRIFT,
-        f"unit {row.unit} still has recorded drift{detail}; it was not checked again because {cause}",
+        Sentence(f"unit {row.unit} still has recorded drift{detail}; it was not checked again because ", cause),
         Sentence("run ", command("status", environment), " to see how to repair the unit"),
         Severity.WARNING,
         environment,
@@ -266,7 +269,7 @@ def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
     return {
         "units": {
             report.unit: {"finding": str(report.verdict)}
-            | ({"detail": report.detail} if report.detail else {})
+            | ({"detail": str(report.detail)} if report.detail else {})
             | ({_FAILED_CHECKS: sorted(report.failed_checks)} if report.failed_checks else {})
             | ({"health": report.health} if report.health else {})
             | (

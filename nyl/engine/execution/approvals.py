@@ -44,7 +44,7 @@ from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 _NO_EFFECT_REASONS = {
-    DecisionStatus.BLOCKED: "it is blocked and has no execution key to approve yet",
+    DecisionStatus.BLOCKED: "it can be approved only after its dependencies have run",
     DecisionStatus.HELD: "it is held, and an approval does not lift the hold",
     DecisionStatus.FAILED: "it failed and requires `nyl recover`",
     DecisionStatus.UNCERTAIN: "it is uncertain and requires `nyl recover`",
@@ -203,7 +203,7 @@ def check_approvable(
             problems.append(_invalid(environment, unit, why, fix))
         elif digest is not None and not reports_digest(unit):
             why = "it does not produce a plan digest"
-            problems.append(_invalid(environment, unit, why, f"approve its execution key with --approve {unit}"))
+            problems.append(_invalid(environment, unit, why, f"approve it without a digest, with --approve {unit}"))
     if problems:
         raise NylErrors(problems)
 
@@ -348,9 +348,9 @@ def _no_effect_warning(environment: str, unit: str, why: str, resolution: Resolu
     elif status in (DecisionStatus.FAILED, DecisionStatus.UNCERTAIN):
         fix = Sentence("run ", retry_command(environment, unit), " once it is safe to run again")
     else:
-        reason = f" ({resolution.decision.reason})" if resolution and resolution.decision.reason else ""
-        fix = f"reconcile its dependencies first{reason}, then approve it in the next run"
-    message = f"the approval of unit {unit} has no effect: {why}"
+        why = Clauses(why, resolution.decision.reason if resolution else "")
+        fix = "once they have run, repeat this command"
+    message = Sentence(f"the approval of unit {unit} has no effect: ", why)
     return Diagnostic(Code.APPROVAL_INVALID, message, fix, Severity.WARNING, environment, unit)
 
 

@@ -483,7 +483,7 @@ def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[Attestation
 
 
 def _forward_only_warning(environment: str, unit: str, kept_commit: str, *, awaits_retry: bool) -> Diagnostic:
-    message = f"unit {unit} is forward-only and keeps its receipt from commit {kept_commit[:12]}"
+    message = f"unit {unit} is forward-only and stays at commit {kept_commit[:12]}"
     if awaits_retry:
         message += "; a later execution failed"
         fix: str = Sentence(

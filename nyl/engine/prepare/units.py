@@ -387,7 +387,7 @@ def _policy_problems(environment: Environment, unit: RenderedUnit, driver: Drive
     if unit.approval is not None and unit.approval.require_digest and not binds_plan:
         yield _invalid(
             unit,
-            "sets `spec.approval.requireDigest`, but its approvals bind to the execution key instead of a plan",
+            "sets `spec.approval.requireDigest`, but its approvals bind to its inputs instead of a plan",
             "set `spec.approval.bind: plan`, or remove `spec.approval.requireDigest`",
         )
     if unit.deletion_policy is DeletionPolicy.TEARDOWN and Capability.TEARDOWN not in capabilities:

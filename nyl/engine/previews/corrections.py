@@ -79,7 +79,7 @@ class _Values(Struct, frozen=True):
                 return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact)
         elif isinstance(found := self.foreign(address), ProducerReceipt):
             return found
-        raise NylError(Code.VALUE_UNRESOLVED, f"{address} has no current receipt.", "remove the reference")
+        raise NylError(Code.VALUE_UNRESOLVED, f"{address} is not up to date.", "remove the reference")
 
     def _is_recorded(self, reference: Reference) -> bool:
         if reference.pointer not in self.recorded.provenance:

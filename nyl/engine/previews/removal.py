@@ -323,7 +323,7 @@ def _as_skipped(problem: Diagnostic) -> Diagnostic:
 def _kept_warning(name: str, unit: str) -> Diagnostic:
     return Diagnostic(
         Code.PREVIEW_SHARED,
-        f"Unit {unit} of {name} was released without a teardown, because its resources are not the preview's own.",
+        f"Unit {unit} of {name} was removed without a teardown, because its resources are not the preview's own.",
         SEPARATE_PREVIEW,
         Severity.WARNING,
         name,

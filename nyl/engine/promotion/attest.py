@@ -284,7 +284,7 @@ def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
     if desired is None and record is not None and unit not in record.ownership:
         raise no_such_unit(environment, unit, {*snapshot.desired, *record.ownership})
     if desired is None or desired.unit.uid is None:
-        raise _stale(snapshot, unit, "it has no receipt")
+        raise _stale(snapshot, unit, "it is not deployed yet")
     if name not in (declared := declared_names(desired.spec, external=True)):
         fix = Sentence(
             f"declare `{{name: {name}, from: external}}` in the unit's `spec.attestations`, commit, and run ",
@@ -304,7 +304,7 @@ def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
         raise _stale(snapshot, unit, "it has left the environment or is being torn down")
     subject = receipt_subject(observed)
     if subject is None or subject.execution_key != desired.execution_key or has_attempt(desired, observed):
-        raise _stale(snapshot, unit, "it has no current receipt")
+        raise _stale(snapshot, unit, "its latest changes are not deployed")
     return subject
 
 

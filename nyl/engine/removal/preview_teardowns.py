@@ -77,7 +77,7 @@ class PreviewTeardowns(Struct, dict=True):
         # A release would leave behind the resources of any version that is the preview's own.
         if not all(reasons):
             return False
-        self._warn(document, f"was released without a teardown, because {reasons[0]}")
+        self._warn(document, f"was removed without a teardown, because {reasons[0]}")
         return True
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:

@@ -197,7 +197,7 @@ def _kind_changed(environment: str, document: DesiredUnit, kind: Kind) -> Diagno
 def _released(environment: str, unit: str) -> Diagnostic:
     return Diagnostic(
         Code.UNIT_RELEASED,
-        f"unit {unit} of {environment} was released without a teardown, so its resources were kept",
+        f"unit {unit} of {environment} was removed without a teardown, so its resources were kept",
         "delete the resources manually when they are no longer needed",
         Severity.WARNING,
         environment,

@@ -403,16 +403,14 @@ def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
     fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
     if new.name == old:
         move = f"nyl state move -e {similar.environment} --from-environment {environment} --unit {old}"
-        fix = Sentence(
-            f"if it has not run in {similar.environment} yet, move its receipt with `{move}`; otherwise ", fix
-        )
+        fix = Sentence(f"if it has not run in {similar.environment} yet, move its state with `{move}`; otherwise ", fix)
     message = f"unit {old} is leaving {environment} and resembles unit {similar.address} ({new.location})"
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
 
 
 def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
     """Build NYL-UNIT-MOVED. `movedFrom` is no longer suggested once the new unit has run."""
-    fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its uid and receipt"
+    fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its state"
     if has_run and dropped:
         fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
     elif has_run:

@@ -17,7 +17,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.pointers import get
-from nyl.core.sentences import Clauses, Sentence, command
+from nyl.core.sentences import Clauses, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
 from nyl.engine.model.requests import Selection, SourceChoice
@@ -82,10 +82,10 @@ class ProducerReceipt(Struct, frozen=True):
         if reference.output is not None:
             if reference.output in self.receipt.outputs:
                 return self.receipt.outputs[reference.output]
-            raise _unresolved(reference, f"the receipt of {unit} has no such output")
+            raise _unresolved(reference, f"the last run of {unit} recorded no such output")
         artifact = reference.artifact or ""
         if artifact not in self.receipt.artifacts:
-            raise _unresolved(reference, f"the receipt of {unit} has no such artifact")
+            raise _unresolved(reference, f"the last run of {unit} recorded no such artifact")
         try:
             return get(without_earlier_tags(self.artifact(unit, artifact)), reference.artifact_pointer)
         except (KeyError, ValueError):  # a pointer from the command line may be invalid
@@ -159,7 +159,10 @@ def recorded_producer_receipt(
         # A consumer must not run with outputs that the producer's next execution replaces.
         awaits_change = desired.lifecycle is LifecycleState.ACTIVE and receipt.execution_key != desired.execution_key
         if awaits_change or has_attempt(desired, observed):
-            return Unavailable(f"the receipt of {address} is out of date", is_pending=True)
+            return Unavailable(
+                phrased(f"the receipt of {address} is out of date", f"{address} has changes that are not deployed"),
+                is_pending=True,
+            )
     provenance = Provenance(
         address.unit,
         desired.unit.uid,
@@ -493,5 +496,5 @@ def _unresolved(reference: Reference, why: str) -> NylError:
     return NylError(
         Code.VALUE_UNRESOLVED,
         f"Cannot resolve the reference to {reference}: {why}.",
-        f"correct the reference, or reconcile {reference.producer} so that its receipt contains the value",
+        f"correct the reference, or reconcile {reference.producer} so that it records the value",
     )

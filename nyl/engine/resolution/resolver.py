@@ -23,7 +23,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Clauses, Sentence, command
+from nyl.core.sentences import Clauses, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.core.yaml.scalars import exceeded_limit
@@ -97,7 +97,7 @@ _WANTS_TO_RUN = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 _OBSTACLES = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
-    DecisionStatus.HELD: "is held and has no receipt",
+    DecisionStatus.HELD: phrased("is held and has no receipt", "is held and not deployed"),
     DecisionStatus.AWAITING_APPROVAL: "waits for an approval",
 }
 
@@ -730,7 +730,7 @@ def _unreadable(name: str, decision: Decision) -> Unavailable:
     if decision.status is DecisionStatus.READY and repeats_execution:
         return Unavailable.until_run(name, "must run again first")
     if decision.status in _OBSTACLES:
-        return Unavailable(f"{name} {_OBSTACLES[decision.status]}")
+        return Unavailable(Sentence(f"{name} ", _OBSTACLES[decision.status]))
     if decision.status is DecisionStatus.BLOCKED:
         return Unavailable.until_run(name, "is blocked")
     return Unavailable.until_run(name, "has no current receipt")
@@ -774,7 +774,7 @@ def _with_warning(
         return producer
     warning = Diagnostic(
         Code.DEPENDENCY_UNAVAILABLE,
-        f"unit {consumer.name} is blocked: {producer.reason}",
+        Sentence(f"unit {consumer.name} is blocked: ", producer.reason),
         producer.fix,
         Severity.WARNING,
         environment,

@@ -17,7 +17,7 @@ from msgspec import Struct, field
 from nyl.core.canonical import is_digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.sentences import Clauses
+from nyl.core.sentences import Clauses, phrased
 from nyl.engine.model.requests import unit_option
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.permissions import Consent, plan_differs
@@ -164,7 +164,10 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return None
     if not approval.covers_any_key and (approval.key, approval.uid) != (subject.key, subject.uid):
         requirement = need.text if need else "the approval is limited to one change"
-        changed = "its execution key changed during the run, so the approval no longer applies"
+        changed = phrased(
+            "its execution key changed during the run, so the approval no longer applies",
+            "its inputs changed during the run, so the approval no longer applies",
+        )
         return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
     if approval.digest is None and subject.repaired:
         return need

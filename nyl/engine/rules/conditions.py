@@ -85,7 +85,7 @@ def with_rollback_fix(warning: Diagnostic, *, can_keep_receipt: bool = False) ->
         step = Sentence(
             "a rollback skips this forward-only unit unless you pass --reapply; if the execution changed nothing, run ",
             unchanged_command(str(warning.environment), str(warning.unit)),
-            " to keep its receipt",
+            " to keep its last successful result",
         )
     else:
         # A hold finishes a migration's rollback, but would keep any other script's broken version.

@@ -24,7 +24,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.manual import IF_REWRITTEN
-from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command
+from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.stops import DRIFT, INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, GrantedOptions, Stop
@@ -323,12 +323,15 @@ def forward_only_commit(
 
 def kept_reason(commit: str) -> str:
     """Explain why a forward-only unit does not run."""
-    return f"forward-only; keeps its receipt from {commit[:12]}"
+    return phrased(
+        f"forward-only; keeps its receipt from {commit[:12]}", f"forward-only; stays at commit {commit[:12]}"
+    )
 
 
 def lost_history_reason(commit: str) -> str:
     """Explain why a forward-only unit can be neither skipped nor run."""
-    return f"it is forward-only, and the history of its receipt's commit {commit[:12]} was not found"
+    deployed = Phrase("its receipt's commit", "its deployed commit")
+    return Sentence("it is forward-only, and the history of ", deployed, f" {commit[:12]} was not found")
 
 
 def lost_history_warning(environment: str, unit: str, commit: str, source: str) -> Diagnostic:
@@ -340,12 +343,12 @@ def lost_history_warning(environment: str, unit: str, commit: str, source: str) 
         run.with_options(unit=unit, reapply=True, reason=REASON),
         ", then ",
         run,
-        "; or, to keep its receipt and deploy the other units, run ",
+        "; or, to skip it and deploy the other units, run ",
         command("hold", environment, unit=unit, reason=REASON),
         " and reconcile again",
         IF_REWRITTEN,
     )
-    message = f"unit {unit} is blocked: {lost_history_reason(commit)}"
+    message = Sentence(f"unit {unit} is blocked: ", lost_history_reason(commit))
     return Diagnostic(Code.SOURCE_MISSING, message, fix, Severity.WARNING, environment, unit)
 
 
@@ -368,7 +371,7 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
     if observed is not None and observed.condition is not None:
         if is_uncertain(observed):
             return _uncertain(observed.condition.reason)
-        reason = f"{reason}; a later execution failed: {observed.condition.reason}"
+        reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
     if drift is not None:
         return _drifted(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
     return Decision(DecisionStatus.CURRENT, reason)

@@ -16,7 +16,7 @@ from nyl.core.structs import replace
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause, SourceOverride
 
-IS_PAUSED = Phrase("Workflows that set `on-pause` are paused, but any other reconcile still deploys.")
+IS_PAUSED = Phrase("Up-to-date generated workflows will not deploy it. `nyl reconcile` still will.")
 """A job's report replaces this sentence if the repository's workflows ignore a pause."""
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
 """A job's report replaces this advice if the repository has no workflow for approvals."""
@@ -113,7 +113,7 @@ def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
     """Build the alert of a plan that would start a pause."""
     message = (
         f"This plan rolls {environment.name} back from {pause.removed_commit[:12]}. "
-        "Applying its changes pauses the workflows that set `on-pause`."
+        "Applying its changes pauses the deployments of up-to-date generated workflows."
     )
     fix = f"after the rollback, {source_step(environment.source)}"
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment.name)

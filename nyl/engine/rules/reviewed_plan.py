@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from nyl.core.canonical import digest
-from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.sentences import Phrase, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
@@ -161,7 +161,8 @@ def review_execution(
     if entry.execution_key != key:
         # Only a fresh plan can show that a producer's new value is harmless.
         if not (reports_digest and entry.change_digest and entry.own_inputs_digest):
-            return _refuse(f"its execution key changed from {entry.execution_key} to {key}")
+            changed = f"its execution key changed from {entry.execution_key} to {key}"
+            return _refuse(phrased(changed, "its inputs changed after the plan"))
         if entry.own_inputs_digest != own_inputs(None):
             return _refuse("its own inputs changed after the plan")
     return _below(_planned_ceiling(entry, accepts_key=accepts_key) if reports_digest else None)
@@ -224,7 +225,7 @@ def new_plan_fix(environment: str) -> str:
 
 
 def _refuse(why: str) -> ReviewDecision:
-    return ReviewDecision(f"{NOT_REVIEWED}: {why}")
+    return ReviewDecision(Sentence(f"{NOT_REVIEWED}: ", why))
 
 
 def _below(ceiling: Ceiling | None) -> ReviewDecision:

@@ -381,7 +381,7 @@ def _late_warning(environment: str, entry: DeadRunEntry) -> Diagnostic:
     fix = Sentence("allow a retry with ", command("recover", environment, unit=entry.unit, retry=True, reason=REASON))
     if entry.is_receipt:
         accept = command("recover", environment, unit=entry.unit, accept=entry.run, reason=REASON)
-        fix = Sentence("adopt the receipt with ", accept, ", or ", fix)
+        fix = Sentence("accept its result with ", accept, ", or ", fix)
     what = "teardown" if entry.work is Work.TEARDOWN else "execution"
     return Diagnostic(
         Code.RUN_LATE_CHECKPOINT,
@@ -396,7 +396,7 @@ def _late_warning(environment: str, entry: DeadRunEntry) -> Diagnostic:
 
 def _describe_result(entry: DeadRunEntry) -> str:
     if entry.is_receipt:
-        return "a receipt"
+        return "a successful execution"
     if entry.checkpoint is not None and entry.checkpoint.observed.condition is not None:
         return "a failure"
     return "the removal" if entry.checkpoint is not None and entry.checkpoint.removed else "an unfinished teardown"

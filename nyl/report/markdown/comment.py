@@ -44,7 +44,7 @@ from nyl.report.markdown.grouping import (
 )
 from nyl.report.markdown.incidents import incident_blocks, without_causes
 from nyl.report.markdown.listings import changes_blocks, existing, folded, leaving_block, unchanged_block
-from nyl.report.markdown.outcomes import RUNNING, Outcome, headline, resource_totals, units_of
+from nyl.report.markdown.outcomes import RUNNING, Outcome, headline, resource_totals, unchanged_counts, units_of
 from nyl.report.markdown.plan_only import compared_with_base, next_step_block
 from nyl.report.markdown.plan_record import Displayed, shown_line
 from nyl.report.markdown.problems import (
@@ -269,9 +269,9 @@ def _totals(report: Report, outcomes: Sequence[Outcome], pending: Sequence[Outco
     sentences = []
     if units or pending:
         total = counted(sum(len(section.units) for section in report.environments), "unit")
-        unchanged = sum(len(outcome.unchanged) for outcome in outcomes)
-        if unchanged:
-            total += f", {unchanged} of them unchanged"
+        unchanged = unchanged_counts(unit for outcome in outcomes for unit in outcome.unchanged)
+        for word, number in unchanged.items():
+            total += f", {number} of them {word}"
         sentences.append(f"{total}.")
     if unaffected := sum(len(section.unaffected) for section in report.environments):
         sentences.append(f"Skipped {counted(unaffected, 'unit')} that this pull request does not change.")

@@ -14,10 +14,10 @@ from nyl.report.incidents import (
     missing_deployment,
     next_merge_advice,
     precautions,
+    revert_advice,
     review_advice,
     rollback_script,
     rotation_advice,
-    safe_revert,
     secrets_advice,
 )
 from nyl.report.markdown.budget import Block, MarkdownContext, Part, Rank, joined
@@ -112,7 +112,7 @@ def _rollback(section: EnvironmentReport, incident: Incident, context: MarkdownC
     review = prose(review_advice(incident))
     script = fence(rollback_script(incident.rollback), "sh")
     if context.in_workflow and incident.rollback[-1].has("source"):
-        revert = prose(f"To roll back, merge {safe_revert(incident)}.")
+        revert = prose(revert_advice("To roll back, merge a revert.", incident))
         opening = f"{revert} To restore the last complete deployment sooner, run in a terminal:"
         return [review, opening, script]
     return [review, "To roll back, run:", script, prose(follow_up(incident))]

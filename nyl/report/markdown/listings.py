@@ -13,7 +13,15 @@ from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import clipped, code, prose, table
 from nyl.report.markdown.grouping import SharedUnit, code_list, environments_of, policy_key, shared_units
-from nyl.report.markdown.outcomes import RUNNING, Outcome, change_summary, counts, policy_counts, verdict_words
+from nyl.report.markdown.outcomes import (
+    RUNNING,
+    Outcome,
+    change_summary,
+    counts,
+    policy_counts,
+    unchanged_counts,
+    verdict_words,
+)
 from nyl.report.markdown.plan_record import Displayed
 from nyl.report.notes import Medium, row_notes
 from nyl.report.reasons import is_denied
@@ -88,7 +96,8 @@ def unchanged_block(outcome: Outcome, *others: Outcome) -> Block | None:
         body = _some_names(units)
     else:
         body = "\n\n".join(f"{verdict} ({len(group)}): {_some_names(group)}" for verdict, group in groups)
-    text = folded(counted(len(units), "unchanged unit"), body)
+    title = ", ".join(counted(number, f"{word} unit") for word, number in unchanged_counts(units).items())
+    text = folded(title, body)
     return Block(Rank.UNCHANGED, lambda: text, Part.UNCHANGED, len(units))
 
 

@@ -11,6 +11,7 @@ from nyl.core.sentences import Clauses
 from nyl.core.text import counted, enumerated
 from nyl.engine.model.results import Action, EnvironmentReport, Finding, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
+from nyl.report.facts import result_word
 from nyl.report.markdown.escape import code
 from nyl.report.reasons import is_denied, reworded, runs_after_producers, stays_current
 from nyl.units.outcomes import ResourceAction, ResourceChange
@@ -39,12 +40,12 @@ _COUNTED = {
     _SUPERSEDED: _SUPERSEDED,
     _LEAVING: "leaving",
     Action.TEARDOWN: "to tear down",
-    Action.RELEASE: "to release",
+    Action.RELEASE: "to drop from state",
     Action.RETAIN: "to retain",
     Result.PENDING_TEARDOWN: "pending teardown",
     Result.TEARING_DOWN: "tearing down",
     Result.REMOVED: "removed",
-    Result.RELEASED: "released",
+    Result.RELEASED: result_word(Result.RELEASED),
     Result.RETAINED: "retained",
     Result.DRIFTED: "drifted",
     _RUNS_LATER: "to run later",
@@ -60,7 +61,8 @@ _COUNTED = {
 """Verdict labels in headline order. Equal values of different enums share an entry."""
 _WORDS: dict[str, str] = {
     Action.TEARDOWN: "tear down",
-    Action.RELEASE: "release (resources are kept)",
+    Action.RELEASE: "drop from state (resources are kept)",
+    Result.RELEASED: result_word(Result.RELEASED),
     Action.RETAIN: "retain (as a tombstone)",
 }
 _ORDER = {verdict: place for place, verdict in enumerate(_COUNTED)}
@@ -175,6 +177,11 @@ def headline(outcomes: Sequence[Outcome], errors: int) -> str:
 def counts(units: Iterable[UnitReport]) -> str:
     """Count units by verdict, such as `3 to execute, 1 blocked`."""
     return ", ".join(_counts(map(_label, units)))
+
+
+def unchanged_counts(units: Iterable[UnitReport]) -> Counter[str]:
+    """Count the units without changes as `unchanged`, or as `unchecked` if a drift check skipped them."""
+    return Counter("unchecked" if unit.verdict is Finding.UNVERIFIED else "unchanged" for unit in units)
 
 
 def verdict_words(unit: UnitReport) -> str:

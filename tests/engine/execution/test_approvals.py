@@ -57,7 +57,7 @@ def test_a_unit_that_changed_its_kind_is_approved_for_the_teardown_of_what_it_wa
 @pytest.mark.parametrize(
     ("status", "reported", "fix"),
     [
-        (DecisionStatus.BLOCKED, "has no execution key to approve", "reconcile its dependencies first (why)"),
+        (DecisionStatus.BLOCKED, "only after its dependencies have run; why", "repeat this command"),
         (DecisionStatus.HELD, "does not lift the hold", "nyl resume -e dev --unit db"),
         (DecisionStatus.FAILED, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),
         (DecisionStatus.UNCERTAIN, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),

@@ -101,7 +101,7 @@ def test_each_code_names_the_ways_out_of_the_page(code: Code) -> None:
 
 def test_a_release_reports_that_the_resources_remain() -> None:
     assert reported(released(), Code.UNIT_RELEASED).message == (
-        "unit a of dev was released without a teardown, so its resources were kept"
+        "unit a of dev was removed without a teardown, so its resources were kept"
     )
 
 

@@ -115,7 +115,7 @@ def test_nothing_to_do_is_reported_in_the_headline() -> None:
 
 def test_a_unit_that_leaves_without_a_teardown_is_reported_as_such() -> None:
     text = markdown_text(plan(unit("a", Action.RELEASE), unit("b", Action.RETAIN)), NOWHERE)
-    assert "> - `a`: **release (resources are kept)**\n> - `b`: **retain (as a tombstone)**\n" in text
+    assert "> - `a`: **drop from state (resources are kept)**\n> - `b`: **retain (as a tombstone)**\n" in text
 
 
 def test_an_error_is_in_sight_with_its_fix() -> None:

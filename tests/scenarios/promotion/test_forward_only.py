@@ -36,7 +36,7 @@ def test_a_rollback_to_before_the_field_skips_the_unit(world: World) -> None:
     comment = world.tmp / "plan.md"
     plan = world.plan("--source", first, "--report", f"markdown:{comment}")
     assert (plan.verdicts()["migrate"], KEPT in plan.codes) == ("none", True)
-    assert "keeps its receipt" in comment.read_text()
+    assert "stays at commit" in comment.read_text()
     assert deploy(world, "--source", first, cwd=world.clone("shallow", "--depth=1")) == ["build", "app"]
     assert world.stored("desired/units/app.yaml", "desired")["resolvedSpec"]["values"] == {"schema": "v2"}
     world.git("checkout", "-q", first)

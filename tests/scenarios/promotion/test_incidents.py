@@ -221,7 +221,7 @@ def test_the_advised_revert_keeps_the_applied_migration_and_drops_the_failed_one
     world.write("sql/2", "true").write("sql/3", "false").commit()
     world.reconcile(exits=3)
     advice = " ".join(world.nyl("status", "-e", "dev", exits=3).stderr.split())
-    assert "a revert that keeps the files already applied by the forward-only `migrate`" in advice
+    assert "Keep the files that `migrate` already applied" in advice
     world.git("revert", "--no-commit", "HEAD")
     world.git("checkout", "HEAD", "--", "sql/2")
     world.commit()

@@ -97,7 +97,7 @@ def test_a_failed_rollback_announces_its_pause_and_advises_a_retry(world: World)
     down.touch()
     failed = world.reconcile("--source", good, exits=3)
     assert failed.environment()["incident"]["rollback"] == [f"nyl reconcile -e dev --source {good} --no-destroy"]
-    assert "any other reconcile still deploys" in failed.stdout
+    assert "`nyl reconcile` still will" in failed.stdout
     assert "nyl hold" not in failed.stdout
 
 

@@ -147,7 +147,7 @@ def test_a_unit_that_is_blocked_at_first_waits_although_it_was_approved(world: W
     ended = world.reconcile("--approve", "web", exits=2)
     assert ended.verdicts() == {"db": "executed", "web": "awaiting-approval"}
     warnings = {each["code"]: each for each in ended.diagnostics}
-    assert "has no execution key to approve" in warnings["NYL-APPROVAL-INVALID"]["message"]
+    assert "only after its dependencies have run" in warnings["NYL-APPROVAL-INVALID"]["message"]
     assert warnings["NYL-APPROVAL-INVALID"]["severity"] == "warning"
     assert world.reconcile("--approve", "web").verdicts() == {"db": "current", "web": "executed"}
 

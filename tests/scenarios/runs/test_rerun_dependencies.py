@@ -24,7 +24,7 @@ def test_consumers_rerun_when_the_producer_changes_but_not_when_it_is_renamed(wo
 
     declare(world.forget(), "net", "2").commit()
     world.reconcile()
-    assert "the inputs of dependency dev/net changed" in world.plan("-e", "edge", "--explain", "cdn").stdout
+    assert "the execution key of dependency dev/net changed" in world.plan("-e", "edge", "--explain", "cdn").stdout
     world.reconcile("-e", "edge")
     assert world.ran() == ["app", "cdn"]
 

@@ -47,7 +47,7 @@ def test_a_removal_warns_only_while_its_teardown_waits(world: World) -> None:
     assert "unit cache of dev is no longer declared" in status
     assert "1 unit to remove without a teardown: smoke" in status
     done = shown(world, "reconcile -e dev --allow-teardown")
-    assert done.count("its resources were kept") == 2
+    assert "2 removed (resources kept)" in done
     assert "[!CAUTION]" not in done
 
 
