@@ -6,7 +6,8 @@ from dataclasses import dataclass, field
 from itertools import starmap
 from typing import TYPE_CHECKING, Any
 
-from nyl.core.pointers import field_path, join
+from nyl.core.pointers import field_path, join, split
+from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
 
 if TYPE_CHECKING:
     from nyl.core.corrections import Corrector
@@ -27,6 +28,8 @@ class SchemaProblem:
     @property
     def fix(self) -> str:
         """The correction, such as "write `dependsOn: [db]`"."""
+        if any(map(has_no_break_space, split(self.pointer))):
+            return NO_BREAK_SPACE.fix
         return self.correction()
 
     @property
@@ -113,6 +116,9 @@ def _problems(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[Sche
             yield from _problems(inner, corrector)
     elif error.validator in ("required", "dependentRequired"):
         yield from starmap(missing, _missing(error))
+    elif error.validator == "type" and isinstance(value, str) and has_no_break_space(value):
+        # YAML has read `key: value` as one string.
+        yield SchemaProblem(pointer, _reason(error), lambda: NO_BREAK_SPACE.fix)
     else:
         yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, corrector()))
 

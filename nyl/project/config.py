@@ -326,10 +326,15 @@ def _parse_toml(text: str, file: str) -> dict[str, Any]:
             repr(table)  # the parser limits only the digits of decimal integers
             return table
     except tomllib.TOMLDecodeError as error:
+        from nyl.core.stray_text import stray_text
+
         match = re.search(r"line (\d+)", str(error))
         line = int(match.group(1)) if match else text.count("\n") + 1
         problem = f"invalid TOML: {error}"
         fix = _SYNTAX_FIX
+        if stray := stray_text(text.split("\n")[line - 1]):
+            problem = f"invalid TOML: {stray.reason}"
+            fix = stray.fix
     except ValueError:
         problem = "an integer has too many digits"
         fix = "write it as a string"

@@ -77,11 +77,15 @@ class Reader:
         try:
             yield from self._documents(yaml.CBaseLoader(text))
         except yaml.MarkedYAMLError as error:
-            from nyl.core.yaml.syntax_fixes import syntax_fix
+            from nyl.core.yaml.syntax_fixes import find_stray_text, syntax_fix
 
             mark = error.problem_mark or error.context_mark
+            start = _marked_line(error.context_mark or mark)
+            if found := find_stray_text(text.decode(), start, _marked_line(mark)):
+                line, stray = found
+                self._reject(stray.reason, line, stray.fix, malformed=True)
             reason = ", ".join(part for part in (error.context, error.problem) if part)
-            fix = syntax_fix(reason, _marked_line(error.context_mark or mark) + self._offset)
+            fix = syntax_fix(reason, start + self._offset)
             self._reject(_reworded(reason), _marked_line(mark), fix, malformed=True)
         except yaml.reader.ReaderError as error:
             line = text.count(b"\n", 0, error.position) + 1

@@ -2,6 +2,8 @@
 
 import re
 
+from nyl.core.stray_text import StrayText, stray_text
+
 _QUOTE = "put the whole value in single quotes, or write it as a `|` block"
 _INDENT = "indent the line like the other entries of its mapping or list"
 _FIXES = {
@@ -25,6 +27,17 @@ _FIXES = {
     "sequence entries are not allowed": "start the list on the next line, or write it as `[a, b]`",
     "document start": "separate documents with a `---` line, and start all top-level keys in the same column",
 }
+
+
+def find_stray_text(text: str, start: int, end: int) -> tuple[int, StrayText] | None:
+    """Return the stray text that broke the construct between two lines, and its line. Lines count from 1."""
+    lines = dict(enumerate(text.split("\n")[:end], 1))
+    content = [number for number, line in lines.items() if line.strip() and not line.lstrip().startswith("#")]
+    # libyaml reads such a line as a string, and often fails only on the next one.
+    for number in (start, *content[-2:]):
+        if stray := stray_text(lines.get(number, "")):
+            return number, stray
+    return None
 
 
 def syntax_fix(reason: str, start: int) -> str:

@@ -57,15 +57,20 @@ class Piece:
 class TemplateFailed(Exception):
     """A rendering error, with its template line (counted from 1), reason and fix."""
 
-    def __init__(self, line: int, reason: str, fix: str) -> None:
+    def __init__(self, line: int, reason: str, fix: str, unknown_variable: str = "") -> None:
         super().__init__(reason)
         self.line = line
         self.reason = reason
         self.fix = fix
+        self.unknown_variable = unknown_variable
 
 
 class _UnknownVariable(UndefinedError):
     """An undefined top-level name, often from another tool's syntax, such as `${{ github.sha }}`."""
+
+    def __init__(self, variable: str, message: str) -> None:
+        super().__init__(message)
+        self.variable = variable
 
 
 class _UnknownKey(UndefinedError):
@@ -208,11 +213,12 @@ class TemplateEngine:
                 str(error) or "it needs too much memory",
                 "simplify the template or reduce its output",
             ) from None
+        except _UnknownVariable as error:
+            fix = f"use the variables {self._rules.names}; {self._rules.raw_hint}"
+            raise TemplateFailed(_line(error.__traceback__), str(error.message), fix, error.variable) from None
         except UndefinedError as error:
             fix = f"define the value in {self._rules.values}, or use `| default(...)`"
-            if isinstance(error, _UnknownVariable):
-                fix = f"use the variables {self._rules.names}; {self._rules.raw_hint}"
-            elif isinstance(error, _UnknownKey) and (path := error.suggested_path(context)):
+            if isinstance(error, _UnknownKey) and (path := error.suggested_path(context)):
                 fix = f"use `{path}`"
             elif isinstance(error, _UnknownKey) and (correction := error.correction()):
                 fix = f"{correction}, or define the value in {self._rules.values}"
@@ -335,7 +341,7 @@ class _Undefined(StrictUndefined):
         self, hint: str | None = None, obj: Any = missing, name: Any = None, exc: Any = UndefinedError
     ) -> None:
         if hint is None and obj is missing:
-            exc = _UnknownVariable
+            exc = partial(_UnknownVariable, name)
         elif hint is None and isinstance(obj, Mapping) and isinstance(name, str):
             exc = partial(_UnknownKey, obj, name)
         super().__init__(hint, obj, name, exc)

@@ -143,6 +143,11 @@ def parse_spec(
         diagnostic = error.diagnostic
         if diagnostic.code is not Code.YAML_INVALID:
             raise
+        from nyl.core.stray_text import CONFLICT_MARKER, NO_BREAK_SPACE
+
+        fix = diagnostic.fix
+        if fix not in (CONFLICT_MARKER.fix, NO_BREAK_SPACE.fix):
+            fix += "; insert values as `'{{ VALUE | native }}'`, and check their indentation"
         line = diagnostic.location.line if diagnostic.location else 1
         location = template.location(templates.line_of(template, line))
         reason = error.reason if isinstance(error, YamlError) else diagnostic.message.partition(": ")[2]
@@ -150,7 +155,7 @@ def parse_spec(
             Code.TEMPLATE_INVALID,
             f"{location}: cannot parse the rendered spec of {template.subject}: {reason.rstrip('.')}. "
             f"Rendered line {line} is: {line_excerpt(rendered, line)}",
-            f"{diagnostic.fix}; insert values as `'{{{{ VALUE | native }}}}'`, and check their indentation",
+            fix,
             unit=template.unit,
             location=location,
         ) from None

@@ -17,6 +17,10 @@ from nyl.project.templating.problems import ValueProblem
 if TYPE_CHECKING:
     from nyl.project.templating.jinja import TemplateContext
 
+_SECRETS_FIX = (
+    "templates cannot read secrets; pass one as an environment variable with `spec.env.secrets`, as in "
+    "`secrets: {TOKEN: token}`, and see docs/guide/secrets.md for where to store its value"
+)
 MAX_EXCERPT_LENGTH = 160
 """The maximum length of an excerpt in a message."""
 
@@ -68,11 +72,12 @@ class Templates:
             return self._bind().render(template.text)
         except TemplateFailed as failure:
             location = template.location(failure.line)
+            reads_secret = template.unit is not None and failure.unknown_variable == "secrets"
             raise NylError(
                 Code.TEMPLATE_INVALID,
                 f"{location}: cannot render the template for {template.subject}: {failure.reason.rstrip('.')}. "
                 f"The line is: {line_excerpt(template.text, failure.line)}",
-                failure.fix,
+                _SECRETS_FIX if reads_secret else failure.fix,
                 unit=template.unit,
                 location=location,
             ) from None
