@@ -47,7 +47,7 @@ def test_readme_quotes_the_tested_example_of_the_hook() -> None:
 def test_quick_start_follows_the_installation(tmp_path: Path) -> None:
     pages = "docs/getting-started/installation.md", Step("cd .. && rm -rf shop"), "docs/getting-started/quick-start.md"
     output = follow(tmp_path, *pages, Step("git ls-remote --exit-code origin nyl/dev/observed"))
-    assert re.findall(r'\| {"text": "Hello, (\w+)!"}', output) == ["world", "moon", "moon"]
+    assert re.findall(r"\| Hello, (\w+)!", output) == ["world", "moon", "moon"]
 
 
 @pytest.mark.long

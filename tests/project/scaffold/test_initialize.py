@@ -33,7 +33,7 @@ def test_an_empty_directory_becomes_a_project_in_a_new_repository(tmp_path: Path
     units = project.render(project.environments["dev"]).units
     assert set(units) == {"announcement", "greeting"}
     assert units["announcement"].spec["values"]["text"] == {"fromUnit": {"unit": "greeting", "output": "text"}}
-    assert units["greeting"].spec["command"][-1] == "Hello, world!"
+    assert units["greeting"].spec["env"]["values"] == {"AUDIENCE": "world"}
 
 
 def test_an_existing_repository_keeps_everything_it_has(tmp_path: Path) -> None:

@@ -4,11 +4,13 @@ kind: Command
 metadata:
   name: announcement
 spec:
-  # The unit runs after `greeting`, and again whenever the text changes.
-  values:
-    text: {fromUnit: {unit: greeting, output: text}}
-  # $NYL_INPUTS is the path to a JSON file with the resolved values.
-  command: [sh, -c, 'cat units/announcement.txt "$NYL_INPUTS"']
+  command: |
+    cat units/announcement.txt
+    echo "$GREETING"
+  env:
+    values:
+      # The unit runs after `greeting`, and again whenever the text changes.
+      GREETING: {fromUnit: {unit: greeting, output: text}}
   # List every file that the command reads. Editing a listed file runs the unit again.
   files: [units/announcement.txt]
   idempotent: true

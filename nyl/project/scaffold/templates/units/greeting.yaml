@@ -5,11 +5,13 @@ metadata:
   name: greeting
 spec:
   # The command writes its outputs as a JSON object to the file at $NYL_OUTPUTS.
-  command:
-    - sh
-    - -c
-    - 'printf "{\"text\": \"%s\"}" "$0" > "$NYL_OUTPUTS"'
-    - 'Hello, {{ values.audience | default("everyone") }}!'
+  command: |
+    cat > "$NYL_OUTPUTS" <<END
+    {"text": "Hello, $AUDIENCE!"}
+    END
+  env:
+    values:
+      AUDIENCE: '{{ values.audience | default("everyone") }}'
   # Running the command twice is harmless, so the next reconcile retries it after a failure.
   idempotent: true
   outputs:
