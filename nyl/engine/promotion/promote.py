@@ -467,8 +467,12 @@ def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> N
         fix = Clauses(fix, Sentence("to roll back only the other units, run ", hold, " first"))
     return NylError(
         Code.PROMOTION_INVALID,
-        f"Cannot roll {name} back to commit {survey.prepared.source.commit[:12]}, because unit {unit.name} would be "
-        f"blocked: {obstacle.reason}.",
+        Sentence(
+            f"Cannot roll {name} back to commit {survey.prepared.source.commit[:12]}, ",
+            f"because unit {unit.name} would be blocked: ",
+            obstacle.reason,
+            ".",
+        ),
         fix,
         environment=name,
         unit=unit.name,

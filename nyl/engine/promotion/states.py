@@ -388,6 +388,6 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
     if desired and desired.hold:
         return "held"
     if not (desired and observed and observed.receipt):
-        return "no receipt"
+        return "not deployed"
     is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
-    return None if is_current else "outdated receipt"
+    return None if is_current else "outdated"

@@ -32,7 +32,8 @@ def test_an_empty_directory_becomes_a_project_in_a_new_repository(tmp_path: Path
     project = discover(worktree_of(repository), config, DriverRegistry(), Cache(None))
     units = project.render(project.environments["dev"]).units
     assert set(units) == {"announcement", "greeting"}
-    assert units["announcement"].spec["values"]["text"] == {"fromUnit": {"unit": "greeting", "output": "text"}}
+    reference = {"fromUnit": {"unit": "greeting", "output": "text"}}
+    assert units["announcement"].spec["env"]["values"] == {"GREETING": reference}
     assert units["greeting"].spec["env"]["values"] == {"AUDIENCE": "world"}
 
 

@@ -10,7 +10,8 @@ from tests.support.manual import ROOT, run_script
 from tests.support.worlds.previews import PREVIEWED, service, template
 from tests.support.worlds.world import World
 
-JARGON = ("incarnation", "transition", "tombstone", "receipt", "released", "retained", "desired", "observed", "lease")
+INTERNAL = ("ownership set", "receipt", "execution key", "incarnation", "released", "unit(s)")
+JARGON = ("transition", "tombstone", "retained", "desired", "observed", "lease")
 GLOSSARY = (ROOT / "docs/concepts/glossary.md").read_text("utf-8")
 DEFINED = " ".join(re.findall(r"^\| [^|]+|\*\w+\*", GLOSSARY, re.MULTILINE)).lower()
 
@@ -24,7 +25,7 @@ def shown(world: World, command: str, *warnings: str, exits: int = 0) -> str:
     texts = [re.sub(r"(?s)<(style|script).*?</\1>", "", text) for text in texts]
     for text in texts:
         assert re.findall(r"\bNYL-[A-Z-]+", text) == list(warnings)
-        assert "ownership set" not in text
+        assert [term for term in INTERNAL if term in text.lower()] == []
         assert [term for term in JARGON if term in text.lower() and term not in DEFINED] == []
     return "".join(texts)
 
@@ -47,7 +48,7 @@ def test_a_removal_warns_only_while_its_teardown_waits(world: World) -> None:
     assert "unit cache of dev is no longer declared" in status
     assert "1 unit to remove without a teardown: smoke" in status
     done = shown(world, "reconcile -e dev --allow-teardown")
-    assert "2 removed (resources kept)" in done
+    assert "1 removed (resources kept)" in done
     assert "[!CAUTION]" not in done
 
 
@@ -63,6 +64,14 @@ def test_several_removals_share_one_warning_whose_command_tears_all_down(world: 
         assert f"`nyl {command}` to tear them down" in text
     assert world.nyl("status", "-e", "dev", exits=2).stderr.count("NYL-TEARDOWN-PENDING") == 3
     shown(world, command)
+
+
+def test_an_error_precedes_the_rollback(world: World) -> None:
+    world.environment().unit("web").initialise().reconcile()
+    world.unit("web", script="exit 1").commit()
+    for command in ("reconcile -e dev", "status -e dev", "status"):
+        text = run_script(f"nyl {command} # exits 3", world.project, world.environ)
+        assert text.index("NYL-UNIT-FAILED") < text.index("To roll dev back")
 
 
 def test_a_rename_without_moved_from_shows_its_fix_once(world: World) -> None:

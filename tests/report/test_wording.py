@@ -1,0 +1,59 @@
+"""People read plain words, while JSON and a pipe's records keep theirs."""
+
+from pathlib import Path
+
+import pytest
+
+from nyl.cli.shared.output import Form, Target, emit
+from nyl.core.sentences import Sentence
+from nyl.engine.model.results import Finding, Report, ReportKind, Result
+from nyl.report.markdown.budget import MarkdownContext
+from nyl.report.markdown.comment import markdown_text
+from nyl.report.operations import initialization_text
+from nyl.report.summaries import result_summary
+from nyl.report.terminal_layout import terminal_chunks
+from nyl.report.text import report_text
+from tests.report.builders import NEW, reconciled, section, unit, warning
+
+
+def test_only_a_pipe_calls_a_removed_unit_released() -> None:
+    report = reconciled(unit("smoke", Result.RELEASED))
+    for text in ("".join(terminal_chunks(report)), result_summary(report), markdown_text(report, MarkdownContext())):
+        assert "removed (resources kept)" in text
+        assert "released" not in text
+    assert "released" in report_text(report)
+
+
+def test_a_drift_report_does_not_imply_that_unchecked_units_are_clean() -> None:
+    units = (unit("a", Finding.ERROR), unit("b", Finding.UNVERIFIED), unit("c", Finding.CLEAN))
+    report = Report(ReportKind.VERIFY, (section(*units),))
+    assert "1 unchecked unit, 1 unchanged unit" in markdown_text(report, MarkdownContext())
+    assert "1 could not be checked" in result_summary(report)
+    assert report_text(report).endswith("\nno changes to nyl's state\n")
+
+
+@pytest.mark.parametrize(
+    ("created", "expected"),
+    [
+        ({"dev", "prod"}, "Created nyl's state for dev, prod.\n"),
+        ({"prod"}, "Created nyl's state for prod; it already exists for dev.\n"),
+        (set(), "nyl's state already exists for dev, prod.\n"),
+    ],
+)
+def test_state_init_prints_one_sentence(created: set[str], expected: str) -> None:
+    sections = tuple(
+        section(environment=name, written=frozenset({"desired"} if name in created else ())) for name in ("dev", "prod")
+    )
+    assert initialization_text(Report(ReportKind.OPERATION, sections)) == expected
+
+
+@pytest.mark.parametrize(
+    ("environ", "quoted"), [({}, "no receipt"), ({"NYL_ACTION_COMMAND": "reconcile"}, "not deployed yet")]
+)
+def test_json_messages_are_reworded_only_for_annotations(tmp_path: Path, environ: dict[str, str], quoted: str) -> None:
+    waits = warning(message=Sentence("web waits: ", NEW), unit="web")
+    report = reconciled(unit("web", Result.AWAITING_APPROVAL, reason=NEW), diagnostics=(waits,))
+    file = tmp_path / "report.json"
+    emit(report, Form.TEXT, [Target(file)], environ=environ)
+    assert f'"message": "web waits: {quoted}"' in file.read_text()
+    assert '"reason": "no receipt"' in file.read_text()
