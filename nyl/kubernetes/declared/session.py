@@ -114,7 +114,7 @@ class RenderSession(Struct, frozen=True, dict=True):
 
     def versions_of(self, tools: Iterable[str]) -> dict[str, str]:
         """Return each tool's `helm_identity`."""
-        return {name: helm_identity(self.environ, name, self.known_versions) for name in tools}
+        return {name: helm_identity(self.environ, name, self.known_versions, self.cancellation) for name in tools}
 
     def close(self) -> None:
         """Stop the Git processes that read other repositories. They restart on demand."""

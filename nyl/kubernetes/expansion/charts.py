@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import urljoin
 
 from msgspec import Struct
@@ -57,6 +57,8 @@ _CHUNK = 1 << 16
 _FILE = "file://"
 _ALIAS = ("@", "alias:")
 _VERSION_CHECKS = "templates/nyl-dependency-versions.yaml"
+_PACKAGED = (ChartOrigin.OCI, ChartOrigin.REPOSITORY)
+_Loaded = TypeVar("_Loaded")
 
 
 class _Dependency(Struct, frozen=True):
@@ -122,7 +124,7 @@ class Charts:
     def __init__(self, artifacts: Artifacts, downloads: Downloads) -> None:
         self._artifacts = artifacts
         self._downloads = downloads
-        self._loaded: dict[object, FoundChart] = {}
+        self._loaded: dict[object, object] = {}
         self._locks: dict[object, threading.Lock] = {}
         self._lock = threading.Lock()
 
@@ -134,6 +136,13 @@ class Charts:
 
         with locate_errors(location):
             return self._once((reference, project.folder, project.files), lambda: _with_dependencies(reference, load))
+
+    def inputs(self, reference: ChartReference, project: ExpansionProject, location: Location) -> FoundChart:
+        """Like `chart`, but omit the content of a packaged chart. Its archive is its only input."""
+        if reference.origin not in _PACKAGED:
+            return self.chart(reference, project, location)
+        with locate_errors(location):
+            return self._pull(reference, unpack=False)
 
     def remote_file(self, url: str, sha256: str, location: Location) -> bytes:
         """Load a RemoteManifest's file. Raises NYL-DOWNLOAD-CHANGED on a digest mismatch."""
@@ -149,7 +158,7 @@ class Charts:
             _check_digest(data, sha256, title)
             return data
 
-    def _pull(self, reference: ChartReference) -> FoundChart:
+    def _pull(self, reference: ChartReference, *, unpack: bool = True) -> FoundChart:
         key = f"{CHART}{reference}"
         title = f"the chart {reference}"
         self._downloads.repositories.check(reference)
@@ -159,16 +168,17 @@ class Charts:
             _check_pin(reference, data, title)
             return data
 
-        data = self._artifacts.read(key, fetch)
-        return FoundChart(unpack_chart(data, title), artifacts={key: hashlib.sha256(data).hexdigest()})
+        data = self._once(key, lambda: self._artifacts.read(key, fetch))
+        content = unpack_chart(data, title) if unpack else ChartContent({})
+        return FoundChart(content, artifacts={key: hashlib.sha256(data).hexdigest()})
 
-    def _once(self, key: object, find: Callable[[], FoundChart]) -> FoundChart:
+    def _once(self, key: object, find: Callable[[], _Loaded]) -> _Loaded:
         with self._lock:
             lock = self._locks.setdefault(key, threading.Lock())
         with lock:
             if key not in self._loaded:
                 self._loaded[key] = find()
-            return self._loaded[key]
+            return cast(_Loaded, self._loaded[key])
 
 
 @contextmanager
@@ -219,7 +229,7 @@ def _with_dependencies(
         raise NylError(Code.CHART_REFERENCE, f"chart dependencies form a cycle: {cycle}.", "remove one of them")
     chart = load(reference)
     directory = reference.name if reference.is_remote else chart.directory
-    if reference.origin in (ChartOrigin.OCI, ChartOrigin.REPOSITORY) or directory.endswith(ARCHIVES):
+    if reference.origin in _PACKAGED or directory.endswith(ARCHIVES):
         return chart
     if parents:
         chart = replace(chart, content=_without_ignored(chart.content))

@@ -149,6 +149,8 @@ class Expander:
 
     def _expand_item(self, item: "_Item", use: Use, context: ExpansionContext) -> "_Part":
         manifest = item.manifest
+        if isinstance(use, ChartUse) and context.only_inputs:
+            return self._chart_inputs(manifest, use, context)
         if isinstance(use, ChartUse):
             return self._chart(manifest, use, context)
         if isinstance(use, KustomizeUse):
@@ -197,13 +199,20 @@ class Expander:
             use.title, objects, build.sources, frozenset(build.folders), build.artifacts, warnings, build.links
         )
 
+    def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> "_Part":
+        chart = self._charts.inputs(use.reference, context.project, manifest.location)
+        reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
+        # Files inside a packaged chart appear to be missing. A deleted file changes the inputs, so a render reports it.
+        lenient = replace(use, ignores_missing_value_files=True)
+        with locate_errors(manifest.location):
+            list(read_value_files(lenient, chart, reader, context.project.folder, manifest.location))
+        return _Part(use.title, (), reader.sources, chart.folders, chart.artifacts, (), reader.links)
+
     def _chart(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> "_Part":
         chart = self._charts.chart(use.reference, context.project, manifest.location)
         reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
         with locate_errors(manifest.location):
             value_files = tuple(read_value_files(use, chart, reader, context.project.folder, manifest.location))
-        if context.only_inputs:
-            return _Part(use.title, (), reader.sources, chart.folders, chart.artifacts, (), reader.links)
         namespace = use.namespace or manifest.namespace
         call = replace(
             _default_call(manifest, use.title, context),

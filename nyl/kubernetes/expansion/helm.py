@@ -79,7 +79,7 @@ class Program:
     @property
     def identity(self) -> str:
         """The program's version. See `helm_identity`."""
-        return helm_identity(self._environ, self.name, self._known_versions)
+        return helm_identity(self._environ, self.name, self._known_versions, self._cancellation)
 
     def offline(self, arguments: Sequence[str], directory: Path | None = None) -> HelmAnswer:
         """Run without the user's configuration or network access, in `directory` if given."""
@@ -142,7 +142,12 @@ class Helm(Program):
     unavailable = Code.HELM_UNAVAILABLE
 
 
-def helm_identity(environ: Mapping[str, str], program: str = "helm", known: dict[str, str] | None = None) -> str:
+def helm_identity(
+    environ: Mapping[str, str],
+    program: str = "helm",
+    known: dict[str, str] | None = None,
+    cancellation: CancellationToken | None = None,
+) -> str:
     """Return the output of a program's `version` command, or '' if it is not on PATH. `known` caches the results.
 
     Its file would not identify it: that differs between machines, and a wrapper stays the same after an upgrade.
@@ -150,7 +155,7 @@ def helm_identity(environ: Mapping[str, str], program: str = "helm", known: dict
     known = {} if known is None else known
     with _versions_lock:
         if program not in known:
-            known[program] = _query_version(environ, program)
+            known[program] = _query_version(environ, program, cancellation or CancellationToken())
         return known[program]
 
 
@@ -197,13 +202,13 @@ def remote_manifests(
         raise NylError(Code.YAML_INVALID, message, "save the file as UTF-8", location=location) from None
 
 
-def _query_version(environ: Mapping[str, str], name: str) -> str:
+def _query_version(environ: Mapping[str, str], name: str, cancellation: CancellationToken) -> str:
     path = path_with_selected([name], environ)
     executable = shutil.which(name, path=path)
     if executable is None:
         return ""
     with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
-        program = Helm({**environ, "PATH": path}, Path(scratch), CancellationToken())
+        program = Helm({**environ, "PATH": path}, Path(scratch), cancellation)
         program.name = name
         answer = program.offline(["version"])
         version = answer.stdout.decode(errors="replace")

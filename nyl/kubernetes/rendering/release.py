@@ -264,7 +264,7 @@ def _check_cancelled(cancellation: CancellationToken) -> None:
 
 
 def _expand_bundle(
-    job: ReleaseJob, bundle: Bundle, expander: Expander, published: PublishedReleases | None
+    job: ReleaseJob, bundle: Bundle, expander: Expander, published: PublishedReleases | None = None
 ) -> ExpandedRelease | FreshRelease:
     """Expand a bundle with the job's namespace and cluster capabilities, unless its published files are current."""
     context = ExpansionContext(

@@ -172,7 +172,9 @@ class Project:
 
     def _declare_remote(self) -> None:
         chart = {"repository": self._server.url, "name": "remote", "version": "1.0.0"}
-        declare_release(self._world, "remote", chart=chart, values={"text": self._word()})
+        declare_release(
+            self._world, "remote", chart=chart, valueFiles=["$chart/values.yaml"], values={"text": self._word()}
+        )
 
     def _declare(self) -> None:
         world = self._world

@@ -47,10 +47,10 @@ def test_publishing_a_change_makes_one_fetch_and_one_push(tmp_path: Path) -> Non
 
 
 def counting_helm(world: TreeWorld) -> tuple[Path, dict[str, str]]:
-    """A helm that adds a line to a file each time, and the variables that put it first."""
+    """A helm that adds a line to a file for each render, and the variables that put it first."""
     log, counting = world.tmp / "runs", world.tmp / "bin" / "helm"
     counting.parent.mkdir()
-    counting.write_text(f"#!/bin/sh\necho >> '{log}'\nexec '{helm()}' \"$@\"\n")
+    counting.write_text(f"#!/bin/sh\n[ $1 = version ] || echo >> '{log}'\nexec '{helm()}' \"$@\"\n")
     counting.chmod(0o755)
     return log, {"PATH": f"{counting.parent}:{world.environ['PATH']}"}
 

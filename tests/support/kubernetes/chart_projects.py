@@ -63,7 +63,9 @@ def declare_target(world: World, name: str, kubernetes: Mapping[str, Any] | None
     """Declare a DeploymentTarget with a separate Cluster and the branch `deploy/NAME`."""
     kubernetes = kubernetes or {"kubeVersion": "v1.33.0", "apiVersions": ["apps/v1"]}
     destination = {"server": f"https://{name}.example.com"}
-    cluster = document("k8s.gitops.nyl/v1", "Cluster", name, destination=destination, kubernetes=kubernetes)
+    cluster = document(
+        "k8s.gitops.nyl/v1", "Cluster", name, destination=destination, kubernetes=kubernetes, live={"context": name}
+    )
     spec.setdefault("publication", {"revision": f"deploy/{name}"})
     world.write(f"targets/{name}.yaml", cluster + document("k8s.gitops.nyl/v1", "DeploymentTarget", name, **spec))
 

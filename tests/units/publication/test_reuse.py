@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from nyl.core.canonical import digest_bytes
+from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.units.driver import ReceiptFacts
 from tests.support.kubernetes.chart_projects import LoggedHelm, declare_release, document
@@ -134,6 +135,16 @@ def test_a_helm_without_a_version_is_not_recorded(runners: Runners) -> None:
     runners.helm.install(runners.world.project / "build.sh")
     runners.publish()
     assert "releases" not in runners.index()
+
+
+def test_a_deleted_values_file_is_an_error(runners: Runners) -> None:
+    declare_release(
+        runners.world.write("values.yaml", "{}"), "api", chart={"name": "./chart"}, valueFiles=["values.yaml"]
+    )
+    runners.publish()
+    runners.world.remove("values.yaml")
+    with pytest.raises(NylError, match="does not exist"):
+        runners.publish()
 
 
 def test_a_chart_that_another_chart_generates_is_rendered_again(runners: Runners) -> None:
