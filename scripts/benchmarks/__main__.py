@@ -16,6 +16,7 @@ from pathlib import Path
 
 from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
+from scripts.benchmarks.charts import chart_counts, real_charts
 from scripts.benchmarks.commands import commands
 from scripts.benchmarks.images import image_plans, images
 from scripts.benchmarks.installs import ROOT, install_nyl
@@ -213,6 +214,7 @@ PAGE: _Groups = {
     "commands": commands,
     "image-plans": image_plans,
     "workflows": workflow_counts,
+    "chart-counts": chart_counts,
     "network": network,
     "previews": previews,
     "age": age,
@@ -238,6 +240,7 @@ BENCHMARKS: _Groups = {
     "comments": comments,
     "hooks": hooks,
     "trees": trees,
+    "real-charts": real_charts,
     "large-chart": large_chart,
     "drivers": drivers,
     "plan-memory": plan_memory,
@@ -263,7 +266,10 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--only", action="append", choices=BENCHMARKS, metavar="GROUP", help="run a group; repeatable")
     parser.add_argument("--rounds", type=int, default=3, help="the number of rounds per median (default: 3)")
     parser.add_argument("--units", type=int, default=1000, help="the size of the large projects (default: 1000)")
-    parser.add_argument("--release", default=Bench.release, metavar="VERSION", help="the baseline of `memory`")
+    parser.add_argument(
+        "--release", default=Bench.release, metavar="VERSION", help="the baseline of `memory` and `real-charts`"
+    )
+    parser.add_argument("--charts", type=Path, metavar="DIR", help="NAME.tgz and NAME.yaml files for `real-charts`")
     parser.add_argument("--peers", action="store_true", help="add doit, dvc, snakemake and terraform to `runs`")
     parser.add_argument(
         "--yardsticks", type=Path, default=Path(__file__).with_name("baselines"), help="the baseline scripts' directory"
@@ -283,7 +289,9 @@ def main() -> int:
     try:
         nyl = install_nyl(folder)
         yardsticks = options.yardsticks.resolve()
-        bench = Bench(folder, yardsticks, nyl, options.units, options.rounds, options.peers, options.release)
+        bench = Bench(
+            folder, yardsticks, nyl, options.units, options.rounds, options.peers, options.release, options.charts
+        )
         for group in dict.fromkeys(options.only or PAGE):
             results[group] = list(BENCHMARKS[group](bench))
             print(f"{group}:\n{as_text(results[group])}\n", flush=True)

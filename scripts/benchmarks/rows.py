@@ -49,6 +49,8 @@ class Bench:
     """Whether other tools are measured too."""
     release: str = RELEASES[-1]
     """The version or commit whose memory use is the limit."""
+    charts: Path | None = None
+    """A directory of chart archives and their values."""
 
     def ratio(self, job: str, sample: Sample, against: str, other: Sample, goal: float = math.inf) -> Row:
         """Return a row with the ratio of two elapsed times."""

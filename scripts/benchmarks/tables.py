@@ -13,7 +13,7 @@ YOUNGER = "a tenth of the age"
 DOCKER = "docker"
 """Rows with this baseline, or with one of `_IMAGE_UNITS`, form the last table."""
 _IMAGE_UNITS = ("builds", "digests")
-_WORKFLOW_UNITS = ("plans", "plans in a row", "applies", "jobs")
+_WORKFLOW_UNITS = ("plans", "plans in a row", "applies", "jobs", "renders")
 
 
 def as_text(rows: Sequence[Row]) -> str:
