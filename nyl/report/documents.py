@@ -303,6 +303,7 @@ def _preview(preview: Preview) -> Document:
                 "fingerprintValues": preview.fingerprint_values,
                 "provisionalValues": preview.provisional_values or None,
                 "outputsRuns": preview.outputs_runs or None,
+                "cause": preview.stop.cause if preview.stop else None,
             }
         ),
     }

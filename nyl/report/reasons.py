@@ -13,7 +13,7 @@ from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Explanation, Report, UnitReport
-from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, ProducerWait
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, Cause, ProducerWait
 
 if TYPE_CHECKING:  # runs without policies do not import them, so results are compared by value
     from nyl.engine.model.policies import PolicyResult
@@ -28,9 +28,14 @@ _MAX_VALUES_LENGTH = 40
 
 def reason_text(unit: UnitReport) -> str:
     """Return why a unit runs, ran or waits, followed by its detail. The result may be empty."""
-    if unit.wait is not None:
+    if unit.wait is None:
+        return reworded(Clauses(unit.reason, unit.detail), unit.changed)
+    stop = unit.preview.stop if unit.preview else None
+    if stop is None or stop.cause is Cause.APPROVAL:
         return _wait_text(unit, unit.wait) + (", subject to its approval" if unit.needs_approval else "")
-    return reworded(Clauses(unit.reason, unit.detail), unit.changed)
+    if stays_current(unit):
+        return f"does not run after {_names(unit.wait.producers)}: {reworded(stop.text)}"
+    return f"{_wait_text(unit, unit.wait)}; {reworded(stop.text)}"
 
 
 def detail_text(unit: UnitReport) -> str:

@@ -185,6 +185,8 @@ class Planned:
     """For nyl's own drivers: the state's claimed version, if the execution would keep its outputs and resources."""
     removes_output: bool = field(default=False, compare=False)
     """For nyl's own drivers: whether the execution would remove an output of the state."""
+    keeps_resources: bool = field(default=True, compare=False)
+    """For nyl's own drivers: false if the execution would delete, replace or recreate a resource of the state."""
 
 
 PlanOutcome = Planned | Failed

@@ -25,7 +25,6 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardown_reports import Deletions
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.holds import repair_of
-from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import is_in_progress, is_partly_removed
 from nyl.engine.rules.permissions import Permission, check_change
 from nyl.engine.rules.teardown import TeardownStatus
@@ -204,15 +203,12 @@ def plannable_executions(survey: Survey, units: Iterable[UnitReport]) -> dict[st
     """Return the units that would execute or await approval and whose drivers support plans."""
     prepared = survey.prepared
     changes = dict[str, Plannable]()
-    facts = RunFacts.preview(prepared.name, prepared.source)
     for name in [row.unit for row in units if row.verdict in _EXECUTES]:
         unit = prepared.units[name]
         resolution = survey.resolutions[name]
         spec = resolution.resolved_spec
         if spec is not None and Capability.PLAN in unit.driver.capabilities(spec):
-            document = desired_document(facts, unit, resolution, survey.ledger.desired_of(name))
-            request = _claim_request(document, survey.ledger, facts.source_commit)
-            changes[name] = replace(plannable_execution(survey, unit, resolution), request_claims=request)
+            changes[name] = plannable_execution(survey, unit, resolution)
     return changes
 
 
@@ -329,7 +325,12 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
         context.execution_key = resolution.key or ""
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
-    return Plannable(unit, place, run_plan, spec, subject=prepared.rendered.project, last=receipt)
+    def request_claims(executor: "UnitExecutor") -> None:
+        facts = RunFacts.preview(prepared.name, prepared.source)
+        document = desired_document(facts, unit, resolution, survey.ledger.desired_of(unit.name))
+        executor.claims.request(document, Work.EXECUTION, survey.ledger, facts.source_commit)
+
+    return Plannable(unit, place, run_plan, spec, request_claims, subject=prepared.rendered.project, last=receipt)
 
 
 def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
@@ -356,10 +357,6 @@ def _stopped(unit: UnitReport, stop: Stop) -> UnitReport:
     if earlier is not None and stop.lifted_by is not None:
         stop = replace(earlier, lifted_by=earlier.lifted_by and replace(earlier.lifted_by, approval=True))
     return replace(unit, stop=stop)
-
-
-def _claim_request(document: DesiredUnit, ledger: Ledger, commit: str) -> Callable[["UnitExecutor"], object]:
-    return lambda executor: executor.claims.request(document, Work.EXECUTION, ledger, commit)
 
 
 def _needs_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedUnit | None) -> bool:

@@ -16,7 +16,6 @@ from nyl.core.sentences import Sentence, phrased
 from nyl.core.structs import replace
 from nyl.engine.commands.driver_plans import (
     DriverPlans,
-    Plannable,
     SpooledPlan,
     check_plan_cancelled,
     checked_plan_diagnostics,
@@ -32,28 +31,21 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason, key_for_receipt
-from nyl.engine.rules.drift import drift_of
+from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason
 from nyl.engine.rules.execution_key import (
-    as_last_executed,
     changed_inputs,
     outputs_run,
     rerun_dependencies,
-    rerun_reason,
     with_dependency_keys,
-    with_dependency_runs,
-    with_followed_runs,
 )
-from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.own_errors import ErrorCheck, error_check
+from nyl.engine.rules.permissions import Permission, check_change
 from nyl.engine.rules.readers import is_recorded_state, new_replacement, read_producers
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait
-from nyl.project.resources import DriftRepair
 from nyl.project.units import UnitAddress
-from nyl.state.model.documents import InputRecord, Receipt
 from nyl.units.driver import Capability
 from nyl.units.outcomes import Failed, FailureCategory, Planned, PlanOutcome
 
@@ -61,6 +53,7 @@ if TYPE_CHECKING:
     from nyl.engine.execution.executor import UnitExecutor
 
 OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))
+_RUNS = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 _NEEDS_MOCKS = Failed(
     FailureCategory.EXECUTION,
     True,
@@ -176,7 +169,9 @@ class Previews(Struct):
         with open_executor(self.invocation, recorded) as executor:
             own = own_inputs(self.invocation, self.survey.prepared, executor.slots, self.survey.promotions)
             yield from executor.in_parallel(
-                lambda name, planner: partial(self._preview, planner, self._resolve(units[name], own)), needs, needs
+                lambda name, planner: partial(self._preview, planner, units[name], self._resolve(units[name], own)),
+                needs,
+                needs,
             )
             errors = yield from self._own_errors(executor)
         check_plan_cancelled(self.invocation.workspace, recorded.environment)
@@ -242,7 +237,7 @@ class Previews(Struct):
         forecasts = map(self._expected, self.survey.resolutions[name].producers)
         return name not in self.behind_unplanned and all(each is None or each.is_idle for each in forecasts)
 
-    def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
+    def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Resolution | None:
         """Call `_prepare` and report its error. Runs on the job's thread, as `complete` need not be thread-safe."""
         try:
             return None if self.invocation.workspace.cancelled() else self._prepare(unit, own)
@@ -250,10 +245,13 @@ class Previews(Struct):
             self._fail(unit.name, Failed(FailureCategory.START, True, error.diagnostic.message))
             return None
 
-    def _preview(self, executor: "UnitExecutor", change: Plannable | None) -> None:
+    def _preview(self, executor: "UnitExecutor", unit: CheckedUnit, resolution: Resolution | None) -> None:
         """Plan one unit. Runs on a worker's thread and writes only that unit's row and forecast."""
-        if change is None:
+        if resolution is None:
             return
+        change = plannable_execution(self.survey, unit, resolution)
+        if change.request_claims is not None:
+            change.request_claims(executor)
         name = change.unit.name
         outcome = plan_unit(executor, change)
         if isinstance(outcome, Failed):
@@ -267,13 +265,13 @@ class Previews(Struct):
             self._update(name, resource_values=planned.values)
         forecast = self.forecasts[self._address(name)]
         preview = self.rows[name].preview
-        if preview and planned.assumed:
-            self._update(name, preview=replace(preview, assumed=(*preview.assumed, *planned.assumed)))
+        if preview:
+            stop = preview.stop or check_change(planned, resolution.decision.limit or Permission())
+            self._update(name, preview=replace(preview, assumed=(*preview.assumed, *planned.assumed), stop=stop))
         if forecast.assumed or self._reads_changing_outputs(change.unit):
             planned = replace(planned, same_outputs_as="")  # the plan used values that may change first
         if forecast.runs:
-            decision = self._decide(name, forecast.key or "", reruns=True)
-            self._forecast_plan(name, forecast, planned, decision)
+            self._forecast_plan(name, forecast, planned, resolution.decision)
 
     def _forecast_plan(
         self, name: str, forecast: Forecast, outcome: PlanOutcome | SpooledPlan | None, decision: Decision
@@ -290,12 +288,11 @@ class Previews(Struct):
             is_deployed = bool(self.survey.snapshot.observed)
             if uses_mocks and is_deployed and not self._inputs_may_change(name):
                 self.mocked.add(name)
-            destroys = any(change.is_destructive for change in planned.resources or ())
             forecast = replace(
                 forecast,
                 outputs=planned.outputs or {},
                 keeps_outputs=self._keeps_outputs(unit, planned, decision),
-                replaces=destroys or self._reads_replacement(unit),
+                replaces=not planned.keeps_resources or self._reads_replacement(unit),
                 removes_output=planned.removes_output or self._reads_removal(unit),
             )
         self._store(name, forecast, has_empty_plan=is_empty)
@@ -354,7 +351,7 @@ class Previews(Struct):
         producers = self.survey.resolutions[unit.name].producers
         return [address for address in unit.rendered.followed if address in producers]
 
-    def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Plannable | None:
+    def _prepare(self, unit: CheckedUnit, own: OwnInputs) -> Resolution | None:
         """Resolve a unit against its producers' forecasts, and return its plan if it needs one. Raises NylError."""
         name = unit.name
         plans = _has_plans(unit)
@@ -376,35 +373,31 @@ class Previews(Struct):
         spec = with_dependency_keys(spec, key_of)
         uncertain = (address for address in self._followed(unit) if self._forecast(name, address).assumed)
         assumed += [f"spec.dependsOn (result of {address})" for address in uncertain]
-        observed = self.survey.ledger.observed_of(name)
-        receipt = observed.receipt if observed else None
-        forecasts = (self._forecast(name, address) for address in unit.rendered.derived)
-        unchanged = [each.recorded.receipt for each in forecasts if each.recorded and not each.runs]
-        recorded = self.survey.ledger.desired_of(name)
-        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
-        key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
-        followed = {address: self._forecast(name, address).recorded for address in self._followed(unit)}
-        receipts = {address: producer.receipt for address, producer in followed.items() if producer}
-        inputs = with_followed_runs(inputs, key, receipt, receipts)
-        has_run = self._dependency_has_run(unit, spec, inputs, receipt)
-        decision = self._decide(
-            name, key, reruns=has_run or self._will_rerun(unit, spec) or self._reads_replacement(unit)
-        )
-        if_outputs_change = decision.status is DecisionStatus.CURRENT and self._reads_changing_outputs(unit)
-        if if_outputs_change:
-            decision = self._decide(name, key, reruns=True)
-        runs = decision.status is DecisionStatus.READY
-        self._store(name, Forecast(self._recorded(name), key, runs=runs, assumed=bool(assumed)))
+        producers = {address: self._forecast(name, address) for address in self.survey.resolutions[name].producers}
+        receipts = {address: each.recorded.receipt for address, each in producers.items() if each.recorded}
+        running = {address for address, each in producers.items() if each.runs}
+        resolver = self.survey.resolver
+        assert resolver is not None
+        keyed = resolver.keyed(unit, spec, inputs, receipts, running)
+        resolution = resolver.foresee(unit, keyed, reruns=False)
+        has_own_work = resolution.status in _RUNS
+        reruns = self._will_rerun(unit, keyed.spec) or self._reads_replacement(unit)
+        if_outputs_change = not (has_own_work or reruns) and self._reads_changing_outputs(unit)
+        if reruns or if_outputs_change:
+            resolution = resolver.foresee(unit, keyed, reruns=True)
+        runs = resolution.status in _RUNS
+        preview = replace(preview, stop=resolution.decision.stop)
+        self._store(name, Forecast(self._recorded(name), resolution.key, runs=runs, assumed=bool(assumed)))
         kept = values if own.has_fingerprint(unit) else None
         preview = replace(preview, assumed=tuple(assumed), unchanged=not runs, fingerprint_values=kept)
         preview = replace(preview, if_outputs_change=if_outputs_change, outputs_runs=self._outputs_runs(unit))
         # A new unit has no resources to destroy, so its work stays with that of its producers.
-        if receipt and self._decide(name, key, reruns=has_run).status is DecisionStatus.READY:
-            preview = replace(preview, independent_of=self._unrelated_producers(unit, spec, values))
+        if has_own_work and self._recorded(name):
+            preview = replace(preview, independent_of=self._unrelated_producers(unit, keyed.spec, values))
         self._update(name, preview=preview, inputs_digest=own.digest(unit, kept))
         self._update(name, input_values=own.fingerprint_values(unit, values))
         if plans and (runs or assumed):
-            return plannable_execution(self.survey, unit, Resolution(decision, key, spec, inputs))
+            return resolution
         if plans:
             self._update(name, changes="", resources=(), destructions=())
         return None
@@ -431,14 +424,6 @@ class Previews(Struct):
         """Return the forecasts of the producers whose every execution runs the unit again."""
         return {address: self._forecast(unit.name, address) for address in rerun_dependencies(spec)}
 
-    def _dependency_has_run(
-        self, unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt | None
-    ) -> bool:
-        """Return whether a dependency with `rerun: true` has already run after the unit's receipt."""
-        forecasts = self._rerun_forecasts(unit, spec)
-        receipts = {address: each.recorded.receipt for address, each in forecasts.items() if each.recorded}
-        return bool(rerun_reason(with_dependency_runs(inputs, spec, receipts.get), receipt))
-
     def _will_rerun(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> bool:
         """Return whether a unit repeats its test, or a dependency with `rerun: true` is going to run."""
         if (wait := self.rows[unit.name].wait) and wait.repeats_test:
@@ -457,16 +442,6 @@ class Previews(Struct):
         producers = self.survey.resolutions[unit.name].producers.keys()
         unrelated = producers - {address.seen_from(self.survey.prepared.name) for address in related}
         return frozenset(self._address(address.unit, address.environment) for address in unrelated)
-
-    def _decide(self, name: str, key: str, *, reruns: bool) -> Decision:
-        ledger = self.survey.ledger
-        observed = ledger.observed_of(name)
-        converges = self.survey.prepared.environment.drift_repair is DriftRepair.CONVERGE
-        restores = converges and drift_of(observed, ledger.snapshot) is not None
-        receipt = observed.receipt if observed and not (observed.condition or repair_of(observed)) else None
-        must_run = restores or reruns or ledger.has_attempt(name) or self.survey.rotated_secrets(name)
-        current = receipt is not None and receipt.execution_key == key and not must_run
-        return Decision(DecisionStatus.CURRENT if current else DecisionStatus.READY, restores=restores)
 
     def _awaited(self, unit: CheckedUnit, resolution: Resolution) -> list[UnitAddress]:
         """Return the producers that block a unit, or that may run and give it new work.

@@ -30,7 +30,6 @@ from nyl.engine.model.requests import (
     PlanRequest,
     Selection,
     check_unit_names,
-    no_such_unit,
     units_by_environment,
 )
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Shipment, UnitReport
@@ -46,8 +45,8 @@ from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
-from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardown_reports import planned_deletions, planned_rest
+from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
 from nyl.engine.removal.teardown_warnings import (
     preview_warnings,
     rename_warnings,
@@ -74,7 +73,6 @@ from nyl.engine.rules.teardown import (
     owned_kinds,
     queued_deletions,
     rejected_teardowns,
-    unknown_units,
 )
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.standing_warnings import standing_warnings
@@ -542,17 +540,14 @@ def _preview(
     source = record.source_commit if record else None
     facts = RunFacts.preview(name, Source(source or ""), snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
-    lifecycle.obey_exclusions(workspace, environment, lambda: current_commits(workspace, environment, ledger))
     recorded = RecordedUnits(workspace, name, store.access.repository, revision)
     if named is None:
         intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
-        check_decommission(workspace, environment, ledger, lifecycle.kinds, recorded.source_commit)
     else:
         intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
-        for unit in unknown_units(named, ledger.recorded):
-            raise no_such_unit(name, unit, ledger.recorded)
-    deployed = {unit for unit, document in ledger.recorded.items() if document.unit.uid is not None}
-    lifecycle.record_requests(ledger, deployed if named is None else deployed & named, intent)
+    requested = requested_units(ledger, named)
+    apply_protections(lifecycle, ledger, environment, recorded, intent)
+    request_teardown(lifecycle, ledger, requested, intent)
     forced = tuple(request_warnings(ledger, named or frozenset()))
     lifecycle.agenda(ledger, named).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())

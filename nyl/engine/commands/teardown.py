@@ -10,24 +10,22 @@ for an approval or a hold. The request of a teardown that is refused is taken ba
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
-from functools import cached_property, partial
+from functools import cached_property
 
 from msgspec import Struct
 
 from nyl.core.clock import Instant
-from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import Diagnostic
 from nyl.core.exits import Exit
-from nyl.core.sentences import CommandLine, Sentence, command
+from nyl.core.sentences import CommandLine, command
 from nyl.core.structs import replace
-from nyl.core.text import with_article
 from nyl.engine.execution.agenda import Agenda, RunOutcome
 from nyl.engine.execution.approvals import Approvable, bind_approvals, check_named, find_approvers
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.execution.records import RunFacts, audit_details
 from nyl.engine.execution.unit_reports import condition_warnings, imported_report, why_not_started
 from nyl.engine.model.events import Step
-from nyl.engine.model.requests import TeardownRequest, no_such_unit
+from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
@@ -35,8 +33,8 @@ from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.sources import watch_sources
 from nyl.engine.prepare.states import environment_named, for_deletion
 from nyl.engine.prepare.workspace import Workspace, commit_identity
-from nyl.engine.removal.removal_checks import check_decommission, current_commits
 from nyl.engine.removal.teardown_reports import Deletions
+from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
 from nyl.engine.removal.teardown_warnings import deletion_warnings, request_warnings, without_refused
 from nyl.engine.removal.teardowns import LifecycleWork, Teardowns, lifecycle_work
 from nyl.engine.removal.twins import moved_warning
@@ -54,14 +52,12 @@ from nyl.engine.rules.teardown import (
     TeardownIntent,
     owned_kinds,
     rejected_teardowns,
-    unknown_units,
 )
 from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.run import Run
 from nyl.engine.run.transaction import Transaction, landed_section, summary
 from nyl.project.resources import Environment
 from nyl.state.model.documents import (
-    DeletionIntent,
     DesiredUnit,
     EnvironmentRecord,
     Hold,
@@ -287,7 +283,8 @@ class TeardownRun(Run):
         # Without rendering, it is unknown whether a dead run's units are still selected. They are imported as that
         # run recorded them, and the next reconcile applies the ownership set.
         self._ledger = load_ledger(self._transaction.store, snapshot, {}, self._workspace.clock.now())
-        self._units = self._select_units(self._ledger)
+        named = None if self._request.everything else frozenset(self._request.units)
+        self._units = requested_units(self._ledger, named)
         self._warnings += check_recorded_secrets(self._workspace, snapshot, self._units)
         facts = self._facts(snapshot)
         self._lifecycle = self._create_lifecycle(self._ledger, facts, executor)
@@ -345,18 +342,6 @@ class TeardownRun(Run):
             redeploy=redeploy_command(self._environment, self._ledger.snapshot),
         )
 
-    def _select_units(self, ledger: Ledger) -> frozenset[str]:
-        """Return the units to tear down. Raises NYL-UNIT-UNKNOWN."""
-        recorded = ledger.recorded
-        if self._request.everything:
-            return frozenset(recorded)
-        named = frozenset(self._request.units)
-        # A killed teardown may have removed a unit already. Repeating its command must not fail for that unit.
-        unknown = unknown_units(named - ledger.takeover.removed, recorded)
-        if unknown:
-            raise no_such_unit(self._name, unknown[0], recorded)
-        return named
-
     def _facts(self, snapshot: StateSnapshot) -> RunFacts:
         commit = self._transaction.source_commit
         record = snapshot.environment_record
@@ -369,22 +354,16 @@ class TeardownRun(Run):
 
     def _create_lifecycle(self, ledger: Ledger, facts: RunFacts, executor: UnitExecutor) -> LifecycleWork:
         """Create the run's deletions, with the ownership set that the state records."""
-        workspace = self._workspace
-        environment = self._environment
         permissions = Permissions(
             allow_dependents=self._request.allow_dependents,
             allow_incomplete=self._request.allow_incomplete,
             stops_at_waits=self._request.fail_fast,
         )
         lifecycle = lifecycle_work(self._invocation.states, facts, permissions, owned_kinds(ledger.recorded), executor)
-        lifecycle.obey_exclusions(workspace, environment, partial(current_commits, workspace, environment, ledger))
-        if self._request.everything:
-            # The state lacks a Retain that was committed after the last reconcile.
-            check_decommission(workspace, environment, ledger, lifecycle.kinds, self._recorded.source_commit)
-            # A script with a surviving twin gets no request. It counts as removed from the source instead.
-            lifecycle.disown(ledger.look_alikes)
-            if lifecycle.preview is not None and not self._request.allow_incomplete:
-                lifecycle.preview.complete_removal = _repeated(self._request)
+        apply_protections(lifecycle, ledger, self._environment, self._recorded, self._intent)
+        must_remove_all = self._request.everything and not self._request.allow_incomplete
+        if lifecycle.preview is not None and must_remove_all:
+            lifecycle.preview.complete_removal = _repeated(self._request)
         return lifecycle
 
     def _bind_approvals(self) -> None:
@@ -401,12 +380,7 @@ class TeardownRun(Run):
     def _record_requests(self) -> None:
         """Record the teardown request on every selected unit. Raises NYL-TEARDOWN-UNSUPPORTED."""
         ledger = self._ledger
-        requested = self._lifecycle.record_requests(ledger, self._units & ledger.recorded.keys(), self._intent)
-        for name, document in requested.items():
-            needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
-            # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
-            if needs_teardown and not self._lifecycle.kinds.tears_down(document):
-                raise _unsupported(self._name, name, document.unit.kind)
+        request_teardown(self._lifecycle, ledger, self._units, self._intent)
         if self._intent.everything:
             ledger.desired.update(self._hold_undeployed(ledger))
 
@@ -452,18 +426,3 @@ def _accept_held(unit: UnitReport) -> UnitReport:
     if unit.verdict is Result.HELD:
         return replace(unit, exit=Exit.OK)
     return unit
-
-
-def _unsupported(environment: str, unit: str, kind: str) -> NylError:
-    return NylError(
-        Code.TEARDOWN_UNSUPPORTED,
-        f"Unit {unit} of {environment}, {with_article(kind)}, cannot be torn down.",
-        Sentence(
-            "if its kind supports teardown, configure that and reconcile first; otherwise remove its declaration to "
-            "release it, or run ",
-            command("state forget", environment, unit=unit),
-            " after you have removed it",
-        ),
-        environment=environment,
-        unit=unit,
-    )

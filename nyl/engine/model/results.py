@@ -156,6 +156,8 @@ class Preview(Struct, frozen=True):
     """Whether the unit runs only if the outputs of a Terraform state that it reads change."""
     outputs_runs: Mapping[str, str | None] = {}
     """For each Terraform producer that may run first, the run that last changed its outputs, or None if it is new."""
+    stop: Stop | None = None
+    """Why the unit will stop after its producers have run. Unlike `needs_approval`, it grants no approval."""
 
 
 class ValueChange(Struct, frozen=True):

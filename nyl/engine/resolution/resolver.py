@@ -13,9 +13,11 @@ readable passes through four steps:
 3. `_resolve_forward_only` skips it if it is forward-only and the source commit has an older version.
 4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
    the unit wait if the execution needs an approval.
+
+A plan cannot wait for `db`. It passes the expected output to `keyed` and `foresee`, which apply the same rules.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -70,7 +72,7 @@ from nyl.engine.rules.retests import Retest, RetestMethod, outdating_dependency,
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import declared_names
-from nyl.state.model.documents import InputRecord, LifecycleState, ObservedUnit, Provenance
+from nyl.state.model.documents import InputRecord, LifecycleState, ObservedUnit, Provenance, Receipt
 from nyl.units.driver import RecoveryPolicy
 
 InputsOf = Callable[[CheckedUnit, Mapping[str, Any]], InputRecord | None]
@@ -157,6 +159,14 @@ class SourceFacts(Struct, frozen=True):
     """The resolutions of the units that a later commit released or moved, and that have no record here."""
     changes_record: Callable[[CheckedUnit, Resolution], bool] = lambda _unit, _resolution: True
     """Returns whether a run would record a current unit again, at the source commit."""
+
+
+class KeyedInputs(Struct, frozen=True):
+    """An execution key, with the spec and the inputs that it identifies."""
+
+    key: str
+    spec: Mapping[str, Any]
+    inputs: InputRecord
 
 
 class _Evaluation(Struct, frozen=True):
@@ -303,6 +313,47 @@ class Resolver:
                     # A skipped forward-only unit needs no values, so it can still unblock its consumers.
                     pending.append(consumer)
         return decisions, evaluations
+
+    def keyed(
+        self,
+        unit: CheckedUnit,
+        spec: Mapping[str, Any],
+        inputs: InputRecord,
+        receipts: Mapping[UnitAddress, Receipt],
+        running: Container[UnitAddress] = (),
+    ) -> KeyedInputs:
+        """Compute a unit's key, given its producers' receipts. In a plan, the `running` ones will get new receipts."""
+        environment = self.ledger.snapshot.environment
+        recorded = self.ledger.desired_of(unit.name)
+        observed = self.ledger.observed_of(unit.name)
+        receipt = observed.receipt if observed else None
+        # Earlier releases left derived dependencies out of the key. An upgrade alone must not run the unit again.
+        derived = (address.seen_from(environment) for address in unit.rendered.derived)
+        unchanged = [receipts[address] for address in derived if address in receipts and address not in running]
+        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
+        inputs = with_dependency_runs(inputs, spec, lambda address: receipts.get(address.seen_from(environment)))
+        key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+        followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
+        return KeyedInputs(key, spec, with_followed_runs(inputs, key, receipt, followed))
+
+    def foresee(self, unit: CheckedUnit, keyed: KeyedInputs, *, reruns: bool) -> Resolution:
+        """Resolve a waiting unit as the run will after its producers, without changing the ledger.
+
+        `reruns` is whether a producer's execution runs the unit again, even with the same key.
+        """
+        decision = self._decide(unit, keyed.key, keyed.inputs, recovery_policy(unit, keyed.spec))
+        if reruns and decision.status is DecisionStatus.CURRENT:
+            decision = Decision(DecisionStatus.READY)
+        resolution = Resolution(decision, keyed.key, keyed.spec, keyed.inputs)
+        forward_only = self._resolve_forward_only(unit, resolution)
+        if forward_only is None:
+            # The review is left out, because it could run a fingerprint, and the survey's checkouts are closed.
+            candidate = self._candidate(unit, keyed.key, keyed.spec, decision)
+            return replace(resolution, decision=permit(candidate, self._rules))
+        if forward_only.key is None:
+            # The unit's history is lost, but its provisional plan still needs the spec.
+            return replace(resolution, decision=forward_only.decision)
+        return forward_only
 
     def _unblock_consumers(self, name: str) -> list[CheckedUnit]:
         """Return the consumers that waited only for this unit, if its receipt is now readable."""
@@ -594,23 +645,10 @@ class Resolver:
         observed = self.ledger.observed_of(unit.name)
         if evaluation.key is None:
             return Resolution(decide_unevaluated(observed, evaluation.policy))
-        attempted = self.ledger.has_attempt(unit.name)
-        # The failed change had no effect and was reverted, so the unit needs neither `nyl recover` nor an execution.
-        if is_reverted_failure(evaluation.key, observed, attempted=attempted) and not self.ledger.is_held(unit.name):
+        if self._is_reverted(unit.name, evaluation.key):
             self.ledger.clear_condition(unit.name)
             observed = self.ledger.observed_of(unit.name)
-        decision = decide(
-            evaluation.key,
-            unit.driver.behavior_version,
-            observed,
-            evaluation.policy,
-            self.ledger.inspected.get(unit.name),
-            attempted=attempted,
-            retries=self._rules.retries,
-        )
-        decision = decide_rerun(decision, evaluation.inputs, observed)
-        if self._rotated is not None:
-            decision = decide_rotation(decision, self._rotated(unit.name, observed))
+        decision = self._decide(unit, evaluation.key, evaluation.inputs, evaluation.policy)
         if decision.status is DecisionStatus.READY:
             # A unit must not start if its record cannot be stored.
             error = _size_error(unit, evaluation.spec)
@@ -626,6 +664,30 @@ class Resolver:
             producers=producers,
             references=evaluation.references,
         )
+
+    def _is_reverted(self, name: str, key: str) -> bool:
+        """A failed change that had no effect and was reverted needs neither `nyl recover` nor an execution."""
+        is_reverted = is_reverted_failure(key, self.ledger.observed_of(name), attempted=self.ledger.has_attempt(name))
+        return is_reverted and not self.ledger.is_held(name)
+
+    def _decide(self, unit: CheckedUnit, key: str, inputs: InputRecord | None, policy: RecoveryPolicy) -> Decision:
+        """Compare an execution key with the unit's record, without changing the ledger."""
+        observed = self.ledger.observed_of(unit.name)
+        if observed and observed.condition and self._is_reverted(unit.name, key):
+            observed = replace(observed, condition=None)
+        decision = decide(
+            key,
+            unit.driver.behavior_version,
+            observed,
+            policy,
+            self.ledger.inspected.get(unit.name),
+            attempted=self.ledger.has_attempt(unit.name),
+            retries=self._rules.retries,
+        )
+        decision = decide_rerun(decision, inputs, observed)
+        if self._rotated is None:
+            return decision
+        return decide_rotation(decision, self._rotated(unit.name, observed))
 
     def _evaluate(self, unit: CheckedUnit, producers: _Producers) -> _Evaluation | NylError:
         """Substitute a unit's references and compute its execution key. All producers must be readable."""
@@ -653,19 +715,11 @@ class Resolver:
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
 
-        recorded = self.ledger.desired_of(unit.name)
-        observed = self.ledger.observed_of(unit.name)
-        receipt = observed.receipt if observed else None
         # A dependency with `rerun: true` enters the key, so that its change runs this unit again.
         spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
-        # Earlier releases left derived dependencies out of the key. An upgrade alone must not run the unit again.
-        derived = [producer_at(address).receipt for address in unit.rendered.derived]
-        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived)
-        inputs = with_dependency_runs(inputs, spec, lambda address: producer_at(address).receipt)
-        key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
-        followed = {each: producer_at(each).receipt for each in unit.rendered.followed if each in producers}
-        inputs = with_followed_runs(inputs, key, receipt, followed)
-        return _Evaluation(policy, key, spec, inputs, provenance, completion.readiness, values)
+        receipts = {address: each.receipt for address, each in producers.items() if isinstance(each, ProducerReceipt)}
+        keyed = self.keyed(unit, spec, inputs, receipts)
+        return _Evaluation(policy, keyed.key, keyed.spec, keyed.inputs, provenance, completion.readiness, values)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
         """Return the receipt of each of a unit's producers, or why the unit cannot read it."""

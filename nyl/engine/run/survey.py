@@ -66,6 +66,8 @@ class Survey(Struct, frozen=True):
     rotations: "Rotations | None" = None
     pausing: PauseChange = PauseChange()
     """Set only for a plan."""
+    resolver: Resolver | None = None
+    """The source of `resolutions`, which also decides on a plan's waiting units."""
 
     @property
     def promotions(self) -> Promotions:
@@ -286,7 +288,16 @@ def finish_survey(
     leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
     warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings, *pausing.plan_warnings(prepared))
     return Survey(
-        prepared, start.snapshot, ledger, resolver.resolutions, leaving, deletions, warnings, rotations, pausing
+        prepared,
+        start.snapshot,
+        ledger,
+        resolver.resolutions,
+        leaving,
+        deletions,
+        warnings,
+        rotations,
+        pausing,
+        resolver,
     )
 
 

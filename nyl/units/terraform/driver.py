@@ -245,7 +245,11 @@ class TerraformDriver:
             build(self.program, unit, context)
             is_built = True
             with self._plan_allowing_mocks(unit, context, Preparation(before_init=before_init), make) as plan:
-                planned = replace(plan.without_text(), removes_output=plan.shown.change.removes_output)
+                planned = replace(
+                    plan.without_text(),
+                    removes_output=plan.shown.change.removes_output,
+                    keeps_resources=plan.keeps_resources,
+                )
                 if plan.partial:
                     context.warn(
                         f"The plan covers only part of the module, because of {plan.partial}.",
@@ -255,7 +259,7 @@ class TerraformDriver:
                     fix = "apply the dependency first, or move a value that is meant to be applied to `inputs`"
                     context.warn("The plan is provisional, because it needs `mock_outputs`.", fix)
                     planned = replace(planned, outputs={}, values=None, assumed=("mock outputs",))
-                elif plan.keeps_resources and not plan.shown.change.changes_outputs:
+                elif planned.keeps_resources and not plan.shown.change.changes_outputs:
                     planned = replace(planned, same_outputs_as=plan.claimed_state)
                 return replace(planned, text=plan.text(), warnings=plan.saved.warnings)
         except TerraformError as error:

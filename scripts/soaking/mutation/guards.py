@@ -13,6 +13,7 @@ GUARDS: dict[str, str] = {
     "removal/removal_checks": "_unreadable_error _invalid_declaration_error",
     "removal/leaving": "_leaving_fix with_source_fix",
     "removal/teardowns": "",
+    "removal/teardown_requests": "",
     "execution/claims": "claim_warnings",
     "commands/teardown": "",
     # The removal of previews

@@ -31,7 +31,9 @@ def test_plans_and_applies_recognize_a_resource_that_was_deleted_outside_terrafo
     body = f'{{\nfor_each = toset(["ü \\"$${{x}}"])\nfilename = "{file}"\ncontent = "text"\n}}\n'
     either.write(f'{LOCAL}resource "local_file" "a" {body}')
     either.applied()
+    assert either.planned().keeps_resources
     file.unlink()
+    assert not either.planned().keeps_resources
     assert either.planned().same_outputs_as == either.apply().same_outputs_as == ""
 
     file.unlink()
