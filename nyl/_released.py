@@ -20,12 +20,12 @@ from nyl.core.exits import Exit
 from nyl.core.sentences import command
 from nyl.core.tool_result import ToolResult
 from nyl.engine.commands import reconcile_run
-from nyl.engine.commands.driver_plans import DriverPlans, Plannable, SpooledPlan, _plan_changes, collect_driver_plans
-from nyl.engine.commands.forecasts import _explain_own_inputs
 from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.model.results import Action, AttestationReport, Explanation, Report, UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.planning.driver_plans import DriverPlans, Plannable, SpooledPlan, _plan_changes, collect_driver_plans
+from nyl.engine.planning.forecasts import _explain_own_inputs
 from nyl.engine.prepare.environment import SourceProjects
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits

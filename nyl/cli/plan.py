@@ -141,7 +141,7 @@ def _check_options(
 
 
 def _plan_teardown(request: "PlanRequest", view: "View") -> "Exit":
-    from nyl.engine.commands.plan import plan_teardown
+    from nyl.engine.planning.teardown_plans import plan_teardown
 
     return _run(
         lambda workspace: plan_teardown(
@@ -192,8 +192,8 @@ def _report(
     """Plan, as a pull request if HEAD is one. A report for people also gets the order of the stages."""
     from nyl.cli.shared.github_run import checked_out_proposal
     from nyl.cli.shared.output import TargetForm
-    from nyl.engine.commands.plan import plan
     from nyl.engine.model.requests import Proposal
+    from nyl.engine.planning.planner import plan
 
     proposal = checked_out_proposal(workspace)
     if base is not None and workspace.head is not None:
@@ -203,7 +203,7 @@ def _report(
     if proposal is None or proposal.branch is None:
         report = plan(workspace, request)
     else:
-        from nyl.engine.commands.pull_request_plans import plan_pull_request
+        from nyl.engine.planning.pull_request_plans import plan_pull_request
 
         report = plan_pull_request(workspace, request, proposal.branch)
     report = replace(report, base_option=base or "")

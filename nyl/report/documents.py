@@ -19,8 +19,8 @@ from nyl.engine.model.results import (
     EnvironmentReport,
     Explanation,
     Finding,
+    ForecastBasis,
     Incident,
-    Preview,
     Report,
     ReportKind,
     Result,
@@ -261,7 +261,7 @@ def _unit(unit: UnitReport) -> Document:
             "inputsDigest": unit.inputs_digest,
             "ownInputsDigest": unit.own_inputs_digest,
             "resourceValues": unit.resource_values,
-            "preview": _preview(unit.preview) if unit.preview else None,
+            "preview": _forecast(unit.forecast) if unit.forecast else None,
             "planError": unit.plan_error,
             "policies": _policies(unit) or None,
             "explanation": _explanation(unit.explanation) if unit.explanation else None,
@@ -292,18 +292,18 @@ def _resources(changes: tuple[ResourceChange, ...] | None) -> list[Document] | N
     ]
 
 
-def _preview(preview: Preview) -> Document:
+def _forecast(forecast: ForecastBasis) -> Document:
     return {
         "provisional": True,
-        "assumed": list(preview.assumed),
-        "unknown": list(preview.unknown),
-        "unchanged": preview.unchanged,
+        "assumed": list(forecast.assumed),
+        "unknown": list(forecast.unknown),
+        "unchanged": forecast.unchanged,
         **_without_none(
             {
-                "fingerprintValues": preview.fingerprint_values,
-                "provisionalValues": preview.provisional_values or None,
-                "outputsRuns": preview.outputs_runs or None,
-                "cause": preview.stop.cause if preview.stop else None,
+                "fingerprintValues": forecast.fingerprint_values,
+                "provisionalValues": forecast.provisional_values or None,
+                "outputsRuns": forecast.outputs_runs or None,
+                "cause": forecast.stop.cause if forecast.stop else None,
             }
         ),
     }

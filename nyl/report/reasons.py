@@ -30,7 +30,7 @@ def reason_text(unit: UnitReport) -> str:
     """Return why a unit runs, ran or waits, followed by its detail. The result may be empty."""
     if unit.wait is None:
         return reworded(Clauses(unit.reason, unit.detail), unit.changed)
-    stop = unit.preview.stop if unit.preview else None
+    stop = unit.forecast.stop if unit.forecast else None
     if stop is None or stop.cause is Cause.APPROVAL:
         return _wait_text(unit, unit.wait) + (", subject to its approval" if unit.needs_approval else "")
     if stays_current(unit):
@@ -140,8 +140,8 @@ def pointer_to(text: str, diagnostics: Iterable[Diagnostic]) -> str:
 
 
 def stays_current(unit: UnitReport) -> bool:
-    """Return whether a preview shows that a blocked unit's producers give it no work."""
-    return unit.preview is not None and unit.preview.unchanged and not unit.preview.assumed
+    """Return whether a forecast shows that a blocked unit's producers give it no work."""
+    return unit.forecast is not None and unit.forecast.unchanged and not unit.forecast.assumed
 
 
 def runs_after_producers(unit: UnitReport) -> bool:
@@ -150,14 +150,14 @@ def runs_after_producers(unit: UnitReport) -> bool:
         return False
     if not unit.wait.has_receipt or unit.wait.repeats_test or changes_text(unit.changed):
         return True
-    preview = unit.preview
-    return preview is not None and not (preview.assumed or preview.unknown or preview.if_outputs_change)
+    forecast = unit.forecast
+    return forecast is not None and not (forecast.assumed or forecast.unknown or forecast.if_outputs_change)
 
 
 def has_policy_result(unit: UnitReport, result: str, *enforcements: str) -> bool:
-    """Return whether a policy with one of the enforcements had this result. Previews do not count."""
+    """Return whether a policy with one of the enforcements had this result. Forecasts do not count."""
     found = (each.result == result and each.enforcement in enforcements for each in unit.policies)
-    return unit.preview is None and any(found)
+    return unit.forecast is None and any(found)
 
 
 def is_denied(unit: UnitReport) -> bool:
@@ -172,7 +172,7 @@ def policy_sentences(unit: UnitReport) -> Iterator[tuple[str, "PolicyResult"]]:
         version = f" from {each.origin}" if names.count(each.name) > 1 else ""
         words = _POLICY_RESULTS[each.result]
         if each.result == "fail":
-            words = "failed on the preview" if unit.preview else _ENFORCEMENTS[each.enforcement]
+            words = "failed on the preview" if unit.forecast else _ENFORCEMENTS[each.enforcement]
         yield f"Policy `{each.name}`{version} {words}", each
 
 

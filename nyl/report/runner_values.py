@@ -81,9 +81,9 @@ def _unit_without_secrets(unit: UnitReport, mask: Callable[[str], str]) -> UnitR
     """Mask a unit's outputs. A previewed value is omitted instead, so that `reconcile --plan` uses the current one."""
     if unit.outputs:
         unit = replace(unit, outputs={name: _masked_data(value, mask) for name, value in unit.outputs.items()})
-    if unit.preview and (previewed := unit.preview.fingerprint_values):
+    if unit.forecast and (previewed := unit.forecast.fingerprint_values):
         public = {pointer: value for pointer, value in previewed.items() if _masked_data(value, mask) == value}
-        unit = replace(unit, preview=replace(unit.preview, fingerprint_values=public))
+        unit = replace(unit, forecast=replace(unit.forecast, fingerprint_values=public))
     return unit
 
 

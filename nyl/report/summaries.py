@@ -131,7 +131,7 @@ def _unplanned(sections: Sequence[EnvironmentReport]) -> Iterator[str]:
     for section in sections:
         prefix = _unit_prefix(section, sections)
         for unit in section.units:
-            lacks_plan = unit.plan_error is not None or (unit.may_run and unit.preview is None)
+            lacks_plan = unit.plan_error is not None or (unit.may_run and unit.forecast is None)
             if lacks_plan and unit.kind in TERRAFORM_KINDS:
                 yield prefix + unit.unit
 
@@ -210,7 +210,7 @@ def _summary(headline: str, color: str | None, advice: str = "", alert: str = ""
 
 def _destructions(unit: UnitReport) -> list[str]:
     """Return a phrase such as `to replace` for each resource that a unit's plan destroys or replaces."""
-    certain = unit.preview is None
+    certain = unit.forecast is None
     phrases = {
         ResourceAction.DELETE: "to destroy" if certain else "may be destroyed",
         ResourceAction.REPLACE: "to replace" if certain else "may be replaced",
@@ -283,7 +283,7 @@ def _permissions(sections: Sequence[EnvironmentReport], command: str) -> Iterato
 
 def _assumes_inputs(unit: UnitReport) -> bool:
     """Return whether a producer's new output could make a module destroy more than its provisional plan shows."""
-    return unit.kind in TERRAFORM_KINDS and unit.preview is not None and bool(unit.preview.assumed)
+    return unit.kind in TERRAFORM_KINDS and unit.forecast is not None and bool(unit.forecast.assumed)
 
 
 def _loses_resources(unit: UnitReport) -> bool:
@@ -298,7 +298,7 @@ def _harmless_approval(unit: UnitReport) -> str | None:
 
 def _deletion_approval(unit: UnitReport) -> str | None:
     """Return the value of --approve for a complete plan that only --no-destroy would stop."""
-    is_complete = unit.verdict is Action.EXECUTE and unit.preview is None
+    is_complete = unit.verdict is Action.EXECUTE and unit.forecast is None
     if is_complete and unit.shown_digest and _loses_resources(unit):
         return f"{unit.unit}={unit.shown_digest}"
     return None
@@ -308,7 +308,7 @@ def _provisional_deletions(sections: Sequence[EnvironmentReport]) -> Iterator[st
     """Yield the units that --no-destroy is expected to stop, and whose plans have no digest to approve yet."""
     for section in sections:
         prefix = _unit_prefix(section, sections)
-        yield from (prefix + unit.unit for unit in section.units if unit.preview and _loses_resources(unit))
+        yield from (prefix + unit.unit for unit in section.units if unit.forecast and _loses_resources(unit))
 
 
 def _approvals(sections: Sequence[EnvironmentReport], argument: Callable[[UnitReport], str | None]) -> Iterator[str]:

@@ -48,9 +48,9 @@ from nyl.report.text import (
     attestations_text,
     checks_text,
     explanation_lines,
+    forecast_notes,
     policies_text,
     policy_lines,
-    preview_notes,
     worst_state,
 )
 from nyl.report.tool_output import ToolLines
@@ -245,10 +245,10 @@ def _without_implied(unit: UnitReport) -> UnitReport:
 
 def _plan_body(unit: UnitReport) -> Iterator[str]:
     yield from (f"{_INDENT}{line}" for line in explanation_lines(unit))
-    if unit.preview is not None:
-        if unit.preview.unchanged and not unit.preview.assumed:
+    if unit.forecast is not None:
+        if unit.forecast.unchanged and not unit.forecast.assumed:
             return
-        for note in preview_notes(unit.preview):
+        for note in forecast_notes(unit.forecast):
             yield from wrapped(note, _INDENT, _INDENT * 2)
         if unit.changes is not None and str(unit.changes).strip():
             yield f"{_INDENT}Provisional changes:"

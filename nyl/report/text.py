@@ -14,9 +14,9 @@ from nyl.engine.model.results import (
     AttestationReport,
     AttestationStatus,
     EnvironmentReport,
+    ForecastBasis,
     Leaving,
     LeavingEffect,
-    Preview,
     Report,
     ReportKind,
     Result,
@@ -319,17 +319,17 @@ def policies_text(unit: UnitReport) -> str:
     return "\n".join([f"Policy checks of {unit.unit}:", *policy_lines(unit), ""]) if unit.policies else ""
 
 
-def preview_notes(preview: Preview) -> list[str]:
-    """List the assumed and unknown inputs of a preview, and what a reconcile does if an assumed one changes."""
-    inputs = (("assumed", preview.assumed), ("unknown", preview.unknown))
+def forecast_notes(forecast: ForecastBasis) -> list[str]:
+    """List the assumed and unknown inputs of a forecast, and what a reconcile does if an assumed one changes."""
+    inputs = (("assumed", forecast.assumed), ("unknown", forecast.unknown))
     notes = [f"{label}: {reworded(name)}" for label, names in inputs for name in names]
-    return [*notes, FOLLOW_ON_CHANGES] if preview.assumed else notes
+    return [*notes, FOLLOW_ON_CHANGES] if forecast.assumed else notes
 
 
 def _change_text(unit: UnitReport, address: str) -> str:
     """Return the planned changes and the `--approve` option for `address`, or '' without a plan."""
-    if unit.preview is not None:
-        return _preview_text(unit, unit.preview)
+    if unit.forecast is not None:
+        return _forecast_text(unit, unit.forecast)
     if unit.changes is None:
         if unit.verdict is not Action.TEARDOWN or not unit.teardown_command:
             return ""
@@ -342,15 +342,15 @@ def _change_text(unit: UnitReport, address: str) -> str:
     return "\n".join([f"Planned changes for {what}:", *_indented(str(unit.changes)), *approving, ""])
 
 
-def _preview_text(unit: UnitReport, preview: Preview) -> str:
-    if preview.unchanged and not preview.assumed:
+def _forecast_text(unit: UnitReport, forecast: ForecastBasis) -> str:
+    if forecast.unchanged and not forecast.assumed:
         return ""
-    lines = [f"  {one_line(note)}" for note in preview_notes(preview)]
+    lines = [f"  {one_line(note)}" for note in forecast_notes(forecast)]
     if unit.changes is not None:
         plan = str(unit.changes)
-        lines += _indented(plan) if plan.strip() or not preview.assumed else []
+        lines += _indented(plan) if plan.strip() or not forecast.assumed else []
     elif unit.plan_error:
-        lines += _indented(f"not previewed: {'some inputs are unknown' if preview.unknown else unit.plan_error}")
+        lines += _indented(f"not previewed: {'some inputs are unknown' if forecast.unknown else unit.plan_error}")
     return "\n".join([f"Provisional changes for {unit.unit}:", *lines, ""]) if lines else ""
 
 

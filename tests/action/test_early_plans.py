@@ -9,7 +9,7 @@ import pytest
 from nyl.cli.main import run_and_continue
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.engine.commands import plan
+from nyl.engine.planning import planner
 from tests.support import tools
 from tests.support.actions.files import RunnerFiles
 from tests.support.worlds.remote_states import declare_root, remote_state, state_path
@@ -111,7 +111,7 @@ def test_an_error_that_ends_the_common_plan_defers_only_its_environment(in_proce
             raise error
         return ()
 
-    monkeypatch.setattr(plan, "withheld_warnings", warn)
+    monkeypatch.setattr(planner, "withheld_warnings", warn)
     assert json.loads(in_process()["environments"]) == ["ap", "us"]
 
 
@@ -122,5 +122,5 @@ def test_no_separate_plan_starts_after_a_cancellation(in_process, monkeypatch):
         planned.append(survey.prepared.name)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(plan, "withheld_warnings", interrupt)
+    monkeypatch.setattr(planner, "withheld_warnings", interrupt)
     assert (in_process()["exit-code"], len(planned)) == (str(int(Code.RUN_CANCELLED.exit)), 1)

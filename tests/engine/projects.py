@@ -9,12 +9,12 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.plan import plan
 from nyl.engine.commands.reconcile import reconcile
 from nyl.engine.commands.state import initialize_state
 from nyl.engine.model.events import Event
 from nyl.engine.model.requests import PlanRequest, Proposal, ReconcileRequest, Selection, SourceChoice
 from nyl.engine.model.results import Report
+from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.content import Content
 from nyl.engine.prepare.inputs import InputReader, UnitContents, UnitInputs
 from nyl.engine.prepare.sources import Source, UnitSources

@@ -9,12 +9,12 @@ from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.exits import Exit
 from nyl.core.tool_result import ToolResult
-from nyl.engine.commands.driver_plans import plannable_execution, plannable_executions
 from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.execution.executor import open_executor
 from nyl.engine.model.references import Edge, UnitGraph
 from nyl.engine.model.requests import ReconcileRequest, Selection, SourceChoice
 from nyl.engine.model.results import Action, Result
+from nyl.engine.planning.driver_plans import plannable_execution, plannable_executions
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.resolution.producers import ProducerReceipt

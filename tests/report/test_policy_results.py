@@ -6,7 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyChanges, PolicyOutcome, PolicyResult
-from nyl.engine.model.results import Action, Preview, Report, ReportKind, UnitReport
+from nyl.engine.model.results import Action, ForecastBasis, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.project.resources import Enforcement
 from nyl.report.markdown.budget import MarkdownContext
@@ -71,7 +71,7 @@ def test_a_skipped_policy_is_listed_and_no_reconcile_is_suggested() -> None:
 
 
 def test_a_failure_on_a_preview_is_not_a_denial() -> None:
-    report = plan(replace(checked(result("fail"), verdict=Action.BLOCKED), preview=Preview()))
+    report = plan(replace(checked(result("fail"), verdict=Action.BLOCKED), forecast=ForecastBasis()))
     assert all("failed on the preview" in text and "denied" not in text for text in texts(report))
 
 

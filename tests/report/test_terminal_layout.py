@@ -9,7 +9,7 @@ from nyl.core.sentences import command
 from nyl.engine.model.results import (
     Action,
     EnvironmentReport,
-    Preview,
+    ForecastBasis,
     Report,
     ReportKind,
     UnitReport,
@@ -37,8 +37,8 @@ def test_the_summary_counts_destroyed_and_replaced_resources() -> None:
     ("kind", "fields", "is_named"),
     [
         ("OpenTofu", {"may_run": True}, True),
-        ("Terraform", {"may_run": True, "preview": Preview(), "plan_error": "no value is known yet"}, True),
-        ("OpenTofu", {"may_run": True, "preview": Preview()}, False),
+        ("Terraform", {"may_run": True, "forecast": ForecastBasis(), "plan_error": "no value is known yet"}, True),
+        ("OpenTofu", {"may_run": True, "forecast": ForecastBasis()}, False),
         ("Command", {"may_run": True}, False),
     ],
 )
@@ -49,7 +49,9 @@ def test_the_summary_names_a_module_without_a_plan_and_protects_it(kind, fields,
 
 
 def test_a_module_that_was_planned_with_an_assumed_input_is_protected() -> None:
-    unit = UnitReport("db", "OpenTofu", Action.BLOCKED, wait=ProducerWait(("build",)), preview=Preview(("host",)))
+    unit = UnitReport(
+        "db", "OpenTofu", Action.BLOCKED, wait=ProducerWait(("build",)), forecast=ForecastBasis(("host",))
+    )
     assert "`nyl reconcile -e prod --no-destroy`" in plan_summary(plan(unit), "reconcile")
 
 
@@ -59,7 +61,7 @@ DNS = UnitReport("dns", "OpenTofu", Action.EXECUTE, resources=DELETION, changes=
 
 def test_the_command_approves_the_deletions_of_complete_plans_only() -> None:
     wait = ProducerWait(("build",))
-    app = UnitReport("app", "OpenTofu", Action.BLOCKED, wait=wait, preview=Preview(("tag",)), resources=DELETION)
+    app = UnitReport("app", "OpenTofu", Action.BLOCKED, wait=wait, forecast=ForecastBasis(("tag",)), resources=DELETION)
     summary = plan_summary(Report(ReportKind.PLAN, (EnvironmentReport("prod", (DNS, app)),)), "reconcile")
     assert "--no-destroy \\\n    --approve dns=sha256:1\nThe deletions in app are provisional" in summary
     assert "--approve" not in plan_summary(plan(DNS), "reconcile")

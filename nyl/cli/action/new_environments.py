@@ -16,8 +16,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.affected_units import changes_setup
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.planning.affected_units import changes_setup
 from nyl.engine.prepare.remotes import SourceRemote, own_remote
 from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace

@@ -65,7 +65,7 @@ def against_current_base(
             return explain(workspace, report, base) if base and explain else report
         if checkout is None or not checkout.request.is_open or workspace.is_local:
             return act(workspace, None)
-        from nyl.engine.commands.pull_request_plans import compare_with_base
+        from nyl.engine.planning.pull_request_plans import compare_with_base
         from nyl.github.checkout import check_base
 
         base = check_base(workspace, checkout.request, checkout.head, may_merge)

@@ -7,7 +7,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.deployment_history import DeploymentHistory, RecordedRun
-from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.model.results import AttestationStatus, EnvironmentReport, Incident, Result
 from nyl.engine.prepare.derived.edges import reachable
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -20,6 +19,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.deployment import failed_executions, retried_units
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.rollbacks import RollbackTarget, with_rollback
+from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.project.resources import Environment
 from nyl.project.sops_files import SopsFile
 from nyl.project.units import is_forward_only

@@ -8,10 +8,10 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
-from nyl.engine.commands.plan import plan
 from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice, select_environments
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning

@@ -13,7 +13,6 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
-from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.execution.unit_reports import condition_warnings, status_verdict
 from nyl.engine.model.activity import Activity, Approvers, RecentRun
 from nyl.engine.model.events import Step
@@ -35,6 +34,7 @@ from nyl.engine.rules.deployment import failed_executions, is_failed_deployment,
 from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.pauses import deferred, pause_warning, resume_step
+from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait

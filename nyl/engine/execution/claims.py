@@ -225,7 +225,7 @@ class ClaimGuard:
                 return error
             return rules.dropped_claims_warning(recorded, self._unclaimed(recorded, declared, source_commit))
 
-    def preview_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
+    def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Like `request`, for a plan. A new unit without resources cannot continue this one, and will run before it."""
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:

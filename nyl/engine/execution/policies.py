@@ -39,7 +39,7 @@ class PolicyCheck(Struct, frozen=True):
     results: dict[str, tuple[PolicyResult, ...]]
     """Receives the results, by unit."""
 
-    def preview(self, planned: Planned, context: UnitContext) -> Failed | None:
+    def check(self, planned: Planned, context: UnitContext) -> Failed | None:
         """Check a plan that will not be applied. A policy without its credentials is skipped."""
         return self._run(planned, context, PolicyOutcome.SKIPPED)
 
@@ -61,7 +61,7 @@ class PolicyCheck(Struct, frozen=True):
         results: dict[object, PolicyResult] = {}
         versions = self.versions if planned.document else ()
         for version in versions:
-            outcome, output = self._check(version, planned.document, context, without_credentials)
+            outcome, output = self._run_policy(version, planned.document, context, without_credentials)
             if context.cancellation.cancelled:
                 return Failed(FailureCategory.START, True, "the run was cancelled during a policy check", started=False)
             policy = version.policy
@@ -72,7 +72,7 @@ class PolicyCheck(Struct, frozen=True):
         self.results[self.unit] = tuple(results.values())
         return None
 
-    def _check(
+    def _run_policy(
         self, version: PolicyVersion, document: bytes, context: UnitContext, without_credentials: PolicyOutcome
     ) -> tuple[PolicyOutcome, str]:
         """Return one policy's outcome and its masked output."""

@@ -80,7 +80,7 @@ class RunFacts(Struct, frozen=True):
         return secret_ranges(values, secrets)
 
     @classmethod
-    def preview(cls, environment: str, source: Source, read_desired: str = "") -> Self:
+    def dry_run(cls, environment: str, source: Source, read_desired: str = "") -> Self:
         """Return the facts of a run that is only predicted, and so has no run ID."""
         return cls(environment, "", source.commit, source.revision, read_desired)
 
@@ -140,7 +140,7 @@ def changed_without_running(
 def changes_record(prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution) -> bool:
     """Return whether a run would record a current unit again, at the source commit."""
     recorded = ledger.desired_of(unit.name)
-    document = desired_document(RunFacts.preview(prepared.name, prepared.source), unit, resolution, recorded)
+    document = desired_document(RunFacts.dry_run(prepared.name, prepared.source), unit, resolution, recorded)
     return changed_without_running(recorded, document, prepared.step_files)
 
 
@@ -172,7 +172,7 @@ def step_warnings(
     if prepared.step_files is None:
         return
     fetch_step_files(prepared, resolutions, ledger)
-    facts = RunFacts.preview(prepared.name, prepared.source)
+    facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
         is_kept = not changed_without_running(recorded, document)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from msgspec import Struct
 
+from nyl._moved import offer_released_names
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
 from nyl.core.exits import Exit, worst
@@ -137,15 +138,15 @@ class AttestationReport(Struct, frozen=True):
     """Whether `--reapply` needs an approval to run the unit."""
 
 
-class Preview(Struct, frozen=True):
+class ForecastBasis(Struct, frozen=True):
     """The basis of a blocked unit's provisional plan. Entries read `spec.variables.id (output id of network)`."""
 
     assumed: tuple[str, ...] = ()
     """Inputs that use the last recorded value, because the producer's plan does not determine them."""
     unknown: tuple[str, ...] = ()
-    """Inputs with neither a planned nor a recorded value. They prevent the preview."""
+    """Inputs with neither a planned nor a recorded value. They prevent the plan."""
     unchanged: bool = False
-    """Whether the unit's receipt would be current with the previewed inputs, so that it would not run."""
+    """Whether the unit's receipt would be current with the expected inputs, so that it would not run."""
     fingerprint_values: Mapping[str, Any] | None = None
     """The reference values, by pointer, with which the fingerprint in `inputs_digest` was evaluated."""
     provisional_values: Mapping[str, str | None] = {}
@@ -392,7 +393,7 @@ class UnitReport(Struct, frozen=True):
     """plan: whether a blocked unit waits only for units that will run, so that the same reconcile may run it."""
     needs_approval: bool = False
     """plan: whether such a unit needs an approval whatever its plan."""
-    preview: Preview | None = None
+    forecast: ForecastBasis | None = None
     """plan --preview: marks `changes`, `resources` and `destructions` as provisional."""
     plan_error: str | None = None
     """Why the unit could not be planned or previewed. May have several lines."""
@@ -600,3 +601,6 @@ class Report(Struct, frozen=True):
 
 def _error_exits(diagnostics: tuple[Diagnostic, ...]) -> list[Exit]:
     return [diagnostic.code.exit for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
+
+
+offer_released_names(__name__)

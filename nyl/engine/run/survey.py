@@ -104,7 +104,7 @@ class Survey(Struct, frozen=True):
         self.ledger.settle_rest()
         conclusion = Conclusion(
             self.prepared,
-            RunFacts.preview(self.prepared.name, self.prepared.source, self.snapshot.desired_commit),
+            RunFacts.dry_run(self.prepared.name, self.prepared.source, self.snapshot.desired_commit),
             self.resolutions,
             self.ledger,
             RunOutcome(),
@@ -252,7 +252,7 @@ def finish_survey(
 ) -> Survey:
     """Do the rest of `survey_environment`. The `reapplied` units run even if they are current."""
     prepared = start.own.prepared
-    facts = RunFacts.preview(prepared.name, prepared.source, start.snapshot.desired_commit)
+    facts = RunFacts.dry_run(prepared.name, prepared.source, start.snapshot.desired_commit)
     permissions = Permissions(allow_teardown=start.planning)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, prepared.kinds)
     rules = RunRules(

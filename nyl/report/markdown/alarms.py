@@ -199,7 +199,7 @@ def _alarms_heading(alarms: Iterable[_Alarm]) -> str:
         # A line that several environments share destroys a resource in each.
         count = len(alarm.lines) * len(alarm.shared.reports)
         total += count
-        if alarm.shared.unit.preview:
+        if alarm.shared.unit.forecast:
             provisional += count
     heading = f"**{counted(total, 'planned destruction')}**"
     if provisional:
@@ -225,7 +225,7 @@ def _is_named(change: ResourceChange, subjects: set[str]) -> bool:
 
 
 def _alarm_key(unit: UnitReport) -> tuple[bool, tuple[str, ...]]:
-    return unit.preview is None, tuple(_destructions(unit))
+    return unit.forecast is None, tuple(_destructions(unit))
 
 
 def _name(shared: SharedUnit, qualified: bool) -> str:

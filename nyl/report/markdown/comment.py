@@ -487,9 +487,9 @@ def _needs_preview(report: Report) -> bool:
     """Return whether `nyl plan` needs --preview to show the same changes, or to run without state."""
     if report.kind is not ReportKind.PLAN:
         return False
-    has_previews = any(unit.preview for section in report.environments for unit in section.units)
+    has_forecasts = any(unit.forecast for section in report.environments for unit in section.units)
     lacks_state = any(diagnostic.code is Code.STATE_MISSING for diagnostic in report.all_diagnostics)
-    return report.is_plan_only or has_previews or lacks_state
+    return report.is_plan_only or has_forecasts or lacks_state
 
 
 def _notice(context: MarkdownContext, left_out: Counter[Part]) -> str:

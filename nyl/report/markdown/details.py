@@ -17,7 +17,7 @@ from nyl.engine.model.results import (
     AttestationStatus,
     EnvironmentReport,
     Explanation,
-    Preview,
+    ForecastBasis,
     Report,
     UnitReport,
 )
@@ -75,7 +75,7 @@ class _Details(Struct, frozen=True):
             _text_part("error", shared, _tool_error, most),
             _policies_part(shared, most),
             _text_part("warnings", shared, lambda unit: "\n\n".join(unit.tool_warnings), most),
-            _preview_part(shared),
+            _forecast_part(shared),
             _plan_part(shared, self.command, most),
             _inputs_part(shared, most),
             _digest_part(shared),
@@ -265,7 +265,7 @@ def _approval(unit: UnitReport) -> str | None:
 
 def _has_details(unit: UnitReport) -> bool:
     has_tool_output = unit.changes or unit.plan_error or unit.tool_error or unit.tool_warnings
-    has_assumptions = unit.preview and (unit.preview.assumed or unit.preview.unknown)
+    has_assumptions = unit.forecast and (unit.forecast.assumed or unit.forecast.unknown)
     if has_tool_output or has_assumptions or unit.policies:
         return True
     return bool(_approvable_digest(unit) or _has_differences(unit.explanation) or _long_reason(unit))
@@ -292,7 +292,7 @@ def _warning_titles(unit: UnitReport) -> tuple[str, ...]:
 
 
 def _tool_error(unit: UnitReport) -> str:
-    if unit.preview and unit.preview.unknown:
+    if unit.forecast and unit.forecast.unknown:
         # A preview is expected to fail without these inputs, and its own part lists them.
         return ""
     return unit.plan_error or unit.tool_error
@@ -343,8 +343,10 @@ def _policies_part(shared: SharedUnit, most: int | None) -> _Part | None:
     return _Part("policies", "\n\n".join(paragraphs))
 
 
-def _preview_part(shared: SharedUnit) -> _Part | None:
-    bases = {environment: _preview_basis(unit.preview) for environment, unit in shared.reports.items() if unit.preview}
+def _forecast_part(shared: SharedUnit) -> _Part | None:
+    bases = {
+        environment: _forecast_basis(unit.forecast) for environment, unit in shared.reports.items() if unit.forecast
+    }
     if not bases:
         return None
     distinct = set(bases.values())
@@ -355,12 +357,12 @@ def _preview_part(shared: SharedUnit) -> _Part | None:
     return _Part("provisional preview", text)
 
 
-def _preview_basis(preview: Preview) -> str:
+def _forecast_basis(forecast: ForecastBasis) -> str:
     opening = "The final plan is created after this unit's producers have run, and may differ."
-    if preview.assumed:
+    if forecast.assumed:
         opening += f" {FOLLOW_ON_CHANGES}"
-    assumed = [f"- Assumed: {code(reworded(name))}" for name in preview.assumed]
-    unknown = [f"- Unknown until then: {code(name)}" for name in preview.unknown]
+    assumed = [f"- Assumed: {code(reworded(name))}" for name in forecast.assumed]
+    unknown = [f"- Unknown until then: {code(name)}" for name in forecast.unknown]
     return "\n".join([opening, *assumed, *unknown])
 
 

@@ -206,7 +206,7 @@ def _without_resource_actions(unit: UnitReport) -> str:
     """Describe a plan that has no resource actions, either because there are none or because it is only text."""
     lists_resources = unit.resources is not None
     has_text = bool(str(unit.changes).strip())
-    assumed = list(map(reworded, unit.preview.assumed)) if unit.preview else []
+    assumed = list(map(reworded, unit.forecast.assumed)) if unit.forecast else []
     # "No changes" would mislead, because the plan used values that the producers may change.
     if assumed and (lists_resources or not has_text):
         return f"may change with {enumerated(map(code, assumed), _MAX_INPUTS)}"
@@ -222,8 +222,8 @@ def policy_counts(unit: UnitReport) -> str:
 
 
 def provisional_label(unit: UnitReport) -> str:
-    """Return the suffix that marks the results of a preview."""
-    return " (provisional)" if unit.preview else ""
+    """Return the suffix that marks the results of a forecast."""
+    return " (provisional)" if unit.forecast else ""
 
 
 def resource_totals(units: Sequence[UnitReport]) -> list[str]:
@@ -231,7 +231,7 @@ def resource_totals(units: Sequence[UnitReport]) -> list[str]:
     planned: list[ResourceChange] = []
     provisional: list[ResourceChange] = []
     for unit in units:
-        changes = provisional if unit.preview else planned
+        changes = provisional if unit.forecast else planned
         changes.extend(unit.resources or ())
     sentences = []
     if totals := _resource_counts(planned):

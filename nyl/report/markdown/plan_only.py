@@ -67,16 +67,16 @@ def _is_idle(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> bool
     # An unchanged unit has no details, and a later pull request may have caused the tool's warnings.
     if unit.tool_warnings and not is_first:
         return False
-    return unit.resources is not None and (unit.preview is None or _has_final_preview(unit, idle))
+    return unit.resources is not None and (unit.forecast is None or _has_final_forecast(unit, idle))
 
 
 def _has_changes(unit: UnitReport) -> bool:
     return bool(unit.resources or str(unit.changes or "").strip())
 
 
-def _has_final_preview(unit: UnitReport, idle: Collection[str]) -> bool:
-    """Return whether a unit's preview is its real plan, because no producer changes."""
-    if unit.wait is None or unit.preview is None or unit.preview.assumed or unit.preview.unknown:
+def _has_final_forecast(unit: UnitReport, idle: Collection[str]) -> bool:
+    """Return whether a unit's forecast is its real plan, because no producer changes."""
+    if unit.wait is None or unit.forecast is None or unit.forecast.assumed or unit.forecast.unknown:
         return False
     return all(producer in idle for producer in unit.wait.producers)
 
@@ -87,13 +87,13 @@ def _compared(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> Uni
     reason = _reason(unit, is_first=is_first)
     if unit.verdict is Action.EXECUTE:
         return replace(unit, reason=reason)
-    if unit.wait is None or unit.preview is None:
+    if unit.wait is None or unit.forecast is None:
         return unit
     # Another tool has deployed the unit, so it must not be described as new.
     unit = replace(unit, wait=replace(unit.wait, has_receipt=True), explanation=None)
-    if not _has_final_preview(unit, idle):
+    if not _has_final_forecast(unit, idle):
         return unit
-    unblocked = replace(unit, may_run=False, wait=None, preview=None, stop=None)
+    unblocked = replace(unit, may_run=False, wait=None, forecast=None, stop=None)
     return replace(unblocked, verdict=Action.EXECUTE, reason=reason)
 
 

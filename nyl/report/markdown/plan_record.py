@@ -47,7 +47,7 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     """Identifies what a unit's replacements create, so that a comment does not cover one with other values."""
 
     inputs: str | None = None
-    """The execution key or, if a preview cannot know the values, the digest of the unit's own inputs."""
+    """The execution key or, if a forecast cannot know the values, the digest of the unit's own inputs."""
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
@@ -55,9 +55,9 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     def of(cls, unit: UnitReport) -> "Replacements":
         """Describe a planned or previewed unit."""
         targets = replacement_targets(unit.resources or (), unit.resource_values)
-        if unit.preview is None:
+        if unit.forecast is None:
             return cls(unit.execution_key, targets)
-        if unit.preview.provisional_values or not unit.resource_values:
+        if unit.forecast.provisional_values or not unit.resource_values:
             return cls(unit.inputs_digest, targets)
         return cls(unit.execution_key, targets)
 

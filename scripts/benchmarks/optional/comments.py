@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from nyl.cli.shared.output import comment_in
 from nyl.core.clock import SystemClock
-from nyl.engine.commands.plan import plan
 from nyl.engine.model.requests import PlanRequest, Selection
+from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.workspace import Workspace
 from scripts.benchmarks.measure import Sample, middle
 from scripts.benchmarks.workloads import NylWorld

@@ -23,7 +23,7 @@ GUARDS: dict[str, str] = {
     # Approvals
     "rules/approvals": "approve_option",
     "rules/comment_approvals": "",
-    "commands/pending_destructions": "",
+    "planning/pending_destructions": "",
     "rules/permissions": "",
     "rules/reviewed_plan": "",
     "execution/approvals": "approval_warnings _no_effect_reason _no_effect_warning _approval_warning",

@@ -398,7 +398,7 @@ def test_new_units_are_read_for_a_unit_whose_claims_are_unknown(commits):
 def test_a_plan_assumes_that_a_new_unit_with_an_empty_state_runs_first(commits, source, found, asked, expected):
     run = Dev(commits, source, old_tofu(commits), applied("plain", script(), deletion=OMISSION))
     for name in ("old", "plain", "old"):
-        run.guard.preview_teardown(run.ledger.desired_of(name), run.ledger, run.commit, run.finding(found))
+        run.guard.plan_teardown(run.ledger.desired_of(name), run.ledger, run.commit, run.finding(found))
     assert (code(run.guard.requests["old"].error), len(run.asked)) == (expected, asked)
 
 
@@ -525,7 +525,7 @@ def test_a_plan_does_not_read_an_empty_state_twice(commits):
     run = Dev(commits, {"db": SAME_MODULE, "web": tofu("c", module="a")}, old_tofu(commits))
     finders = {"db": run.finding({B: ABSENT}), "web": run.finding("no credentials")}
     for _ in range(2):
-        run.guard.preview_teardown(
+        run.guard.plan_teardown(
             run.ledger.desired_of("old"), run.ledger, run.commit, lambda new: finders[new.name](new)
         )
     assert run.asked == ["dev/db", "dev/web", "dev/web"]

@@ -16,7 +16,7 @@ from tests.support.worlds.publications import PublicationWorld
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "module",
-    ["nyl.engine.commands.plan", "nyl.engine.commands.reconcile", "nyl.engine.commands.validate", "nyl.cli.main"],
+    ["nyl.engine.planning.planner", "nyl.engine.commands.reconcile", "nyl.engine.commands.validate", "nyl.cli.main"],
 )
 def test_projects_without_targets_import_nothing_of_trees(module: str) -> None:
     script = f"import sys, {module}; print(*(each for each in sys.modules if each.startswith('nyl.kubernetes')))"

@@ -1,8 +1,8 @@
 """Only an approval of the plan's digest waives an `approval` policy, and a `deny` policy cannot be waived."""
 
-from nyl.engine.commands.driver_plans import DriverPlans
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.results import Action, UnitReport
+from nyl.engine.planning.driver_plans import DriverPlans
 from nyl.engine.rules.policies import denial, plan_diagnostics, waiver_reason, with_waivers
 from nyl.project.resources import Enforcement
 from nyl.units.outcomes import Planned

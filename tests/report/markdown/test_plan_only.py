@@ -3,7 +3,7 @@
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.model.references import UnitGraph
-from nyl.engine.model.results import Action, EnvironmentReport, Preview, Report, ReportKind, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, ForecastBasis, Report, ReportKind, UnitReport
 from nyl.engine.model.stops import ProducerWait
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import comment_text
@@ -13,7 +13,7 @@ from tests.report.builders import section, unit, warning
 EMPTY = {"changes": "", "resources": ()}
 NETWORK = unit("network", Action.EXECUTE, **EMPTY)
 WAIT = ProducerWait(("dev/network",), has_receipt=False)
-APP = unit("app", Action.BLOCKED, may_run=True, preview=Preview(), wait=WAIT, **EMPTY)
+APP = unit("app", Action.BLOCKED, may_run=True, forecast=ForecastBasis(), wait=WAIT, **EMPTY)
 
 
 def comment(*sections: EnvironmentReport, **fields: object) -> str:

@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from nyl.engine.model.results import Action, EnvironmentReport, Preview, Report, ReportKind, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, ForecastBasis, Report, ReportKind, UnitReport
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, comment_text
 from nyl.report.markdown.plan_record import (
@@ -97,9 +97,9 @@ def test_the_record_lists_exactly_the_destructions_that_the_comment_displays(cou
 
 @pytest.mark.parametrize("changes", ["", "Changes to Outputs:"])
 def test_a_preview_with_an_assumed_input_names_it_instead_of_promising_no_changes(changes: str) -> None:
-    preview = Preview(("spec.variables.image (output ref of build)",), unchanged=True)
+    forecast = ForecastBasis(("spec.variables.image (output ref of build)",), unchanged=True)
     report = plan(
-        UnitReport("app", "OpenTofu", Action.BLOCKED, may_run=True, preview=preview, changes=changes, resources=())
+        UnitReport("app", "OpenTofu", Action.BLOCKED, may_run=True, forecast=forecast, changes=changes, resources=())
     )
     for text in (comment_text(report, CONTEXT), report_text(report)):
         assert all(part in text for part in ("spec.variables.image", "may make other changes"))

@@ -7,7 +7,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.engine.model.results import (
     Action,
     Explanation,
-    Preview,
+    ForecastBasis,
     ProducerWait,
     Report,
     ReportKind,
@@ -33,7 +33,7 @@ def resources(*actions: str) -> tuple[ResourceChange, ...]:
     ("fields", "cell"),
     [
         ({"resources": resources("delete", "create", "create", "update")}, "2 to add, 1 to change, **1 to destroy**"),
-        ({"resources": resources("replace"), "preview": Preview()}, "**1 to replace** (provisional)"),
+        ({"resources": resources("replace"), "forecast": ForecastBasis()}, "**1 to replace** (provisional)"),
         ({"resources": (), "changes": ""}, "no changes"),
         ({"resources": (), "changes": "an output changes"}, "no resource changes"),
         ({"changes": "9 to add"}, "see plan"),
@@ -45,7 +45,7 @@ def test_counts_come_from_structured_plans(fields: dict[str, object], cell: str)
 
 def test_destructions_of_all_environments_come_first() -> None:
     leaving = unit("old", Action.TEARDOWN, resources=resources("delete"))
-    previewed = unit("db", Action.BLOCKED, may_run=True, preview=Preview(), resources=resources("replace"))
+    previewed = unit("db", Action.BLOCKED, may_run=True, forecast=ForecastBasis(), resources=resources("replace"))
     report = Report(ReportKind.PLAN, (section(leaving), section(previewed, environment="prod")))
     top = markdown_text(report, MarkdownContext()).partition("###")[0]
     assert "**2 planned destructions** (1 provisional)\n>\n> - `dev/old`: delete `vm.n0`\n" in top
@@ -62,7 +62,9 @@ def test_a_large_plan_does_not_hide_other_destructions() -> None:
 
 def test_unplanned_units_are_counted_and_explained() -> None:
     error = "Error: Reference to undeclared input variable\n  on main.tf line 4"
-    blocked = unit("b", Action.BLOCKED, may_run=True, preview=Preview(unknown=("spec.id",)), plan_error="unknown")
+    blocked = unit(
+        "b", Action.BLOCKED, may_run=True, forecast=ForecastBasis(unknown=("spec.id",)), plan_error="unknown"
+    )
     text = comment(unit("a", Action.EXECUTE, plan_error=error), blocked)
     assert text.startswith("## Plan of `dev`: 1 to execute, 1 may run (2 not planned)\n")
     assert f"<details open><summary><code>a</code>: error</summary>\n\n```text\n{error}\n" in text
@@ -78,10 +80,10 @@ def test_unplanned_units_are_counted_and_explained() -> None:
             {"wait": ProducerWait(("db",))},
             "**may run** | waits for `db`, but `dependsOn` repeats a unit only with `rerun: true`",
         ),
-        ({"preview": Preview()}, "**run later** | runs after `db`"),
-        ({"preview": Preview(("spec.id",))}, "**may run** | runs after `db` if its outputs change"),
-        ({"preview": Preview(if_outputs_change=True)}, "**may run** | runs after `db` if its outputs change"),
-        ({"preview": Preview(unchanged=True)}, "**not expected to run** | expected to stay current after `db`"),
+        ({"forecast": ForecastBasis()}, "**run later** | runs after `db`"),
+        ({"forecast": ForecastBasis(("spec.id",))}, "**may run** | runs after `db` if its outputs change"),
+        ({"forecast": ForecastBasis(if_outputs_change=True)}, "**may run** | runs after `db` if its outputs change"),
+        ({"forecast": ForecastBasis(unchanged=True)}, "**not expected to run** | expected to stay current after `db`"),
     ],
 )
 def test_a_waiting_unit_may_run_only_if_that_depends_on_its_producers(fields: dict[str, object], cells: str) -> None:

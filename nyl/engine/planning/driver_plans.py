@@ -263,7 +263,7 @@ def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | Spoo
         planned = change.plan(context)
         if isinstance(planned, Failed):
             return planned
-        return (policies.preview(planned, context) if policies else None) or replace(planned, document=None)
+        return (policies.check(planned, context) if policies else None) or replace(planned, document=None)
 
     outcome = executor.work(
         change.unit, change.place, plan_and_check, spec=change.spec, recorded=change.recorded, last=change.last
@@ -326,7 +326,7 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
     def request_claims(executor: "UnitExecutor") -> None:
-        facts = RunFacts.preview(prepared.name, prepared.source)
+        facts = RunFacts.dry_run(prepared.name, prepared.source)
         document = desired_document(facts, unit, resolution, survey.ledger.desired_of(unit.name))
         executor.claims.request(document, Work.EXECUTION, survey.ledger, facts.source_commit)
 
@@ -382,7 +382,7 @@ def _teardown(recorded: RecordedUnit | NylError, deletions: Deletions) -> Planna
         from nyl.engine.execution.new_claims import ClaimFinder
 
         commit = deletions.source_commit
-        executor.claims.preview_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
+        executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))
 
     is_resumed = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
     subject = None if is_resumed else document

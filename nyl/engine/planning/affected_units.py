@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.base_branch import fingerprint_of, prepare_proposal, unit_inputs, units_with_changed_secrets
+from nyl.engine.planning.base_branch import fingerprint_of, prepare_proposal, unit_inputs, units_with_changed_secrets
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote

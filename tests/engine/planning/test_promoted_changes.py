@@ -5,9 +5,9 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
-from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import Report
+from nyl.engine.planning.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import from_unit

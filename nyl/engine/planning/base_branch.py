@@ -10,7 +10,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.core.tracing import trace_error
-from nyl.engine.commands.status_inputs import survey_recorded
 from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.discovery.unplanned_roots import ChangedFiles, deleted_root_warnings, unplanned_root_warnings
 from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
@@ -25,6 +24,7 @@ from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.execution_key import execution_key
 from nyl.engine.run.own_inputs import own_inputs
+from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.project.units import RenderedUnit, UnitAddress
 
@@ -297,7 +297,7 @@ class _Comparison:
     def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
         """Yield the producers whose work contributes to a unit's plan."""
         unit = prepared.units[row.unit]
-        unrelated = row.preview.independent_of if row.preview else frozenset()
+        unrelated = row.forecast.independent_of if row.forecast else frozenset()
         for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
             address = UnitAddress(producer.unit, producer.environment or prepared.name)
             if address in self._working and address not in unrelated:

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from nyl.core.clock import SystemClock
-from nyl.engine.commands.base_branch import with_base_work
-from nyl.engine.commands.plan import plan
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action
+from nyl.engine.planning.base_branch import with_base_work
+from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import from_unit

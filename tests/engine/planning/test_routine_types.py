@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from nyl.engine.commands import routine_types
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.planning import routine_types
 from nyl.project.units import UnitAddress
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text

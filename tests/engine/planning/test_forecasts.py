@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.commands.forecasts import explain
 from nyl.engine.model.results import Explanation
+from nyl.engine.planning.forecasts import explain
 from nyl.state.model.documents import InputFile, InputRecord
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import BREAKS, KEY, OTHER_KEY, Estate, unit

@@ -13,10 +13,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.commands.affected_units import changed_declarations
-from nyl.engine.commands.base_branch import fingerprint_of, prepare_proposal, units_with_changed_secrets
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Report
+from nyl.engine.planning.affected_units import changed_declarations
+from nyl.engine.planning.base_branch import fingerprint_of, prepare_proposal, units_with_changed_secrets
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions, earlier_stages, source_path

@@ -14,7 +14,9 @@ from nyl.core.pointers import field_path
 from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Sentence, phrased
 from nyl.core.structs import replace
-from nyl.engine.commands.driver_plans import (
+from nyl.engine.model.references import Reference
+from nyl.engine.model.results import Action, Explanation, ForecastBasis, UnitReport
+from nyl.engine.planning.driver_plans import (
     DriverPlans,
     SpooledPlan,
     check_plan_cancelled,
@@ -24,8 +26,6 @@ from nyl.engine.commands.driver_plans import (
     plannable_execution,
     source_error,
 )
-from nyl.engine.model.references import Reference
-from nyl.engine.model.results import Action, Explanation, Preview, UnitReport
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
@@ -107,7 +107,7 @@ def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explan
     return changed or _incomparable(unit.name, ledger)
 
 
-class Previews(Struct):
+class Forecaster(Struct):
     """Completes the reports of one environment's blocked units."""
 
     invocation: Invocation
@@ -196,7 +196,7 @@ class Previews(Struct):
         failures.update((name, _NEEDS_MOCKS) for name in self.rows if name in self.mocked)
         if not failures:
             return {}
-        from nyl.engine.commands.affected_units import edited_units
+        from nyl.engine.planning.affected_units import edited_units
 
         prepared = self.survey.prepared
         edited = edited_units(self.invocation, prepared)
@@ -264,10 +264,10 @@ class Previews(Struct):
         if not self._follows_unread_change(change.unit):
             self._update(name, resource_values=planned.values)
         forecast = self.forecasts[self._address(name)]
-        preview = self.rows[name].preview
+        preview = self.rows[name].forecast
         if preview:
             stop = preview.stop or check_change(planned, resolution.decision.limit or Permission())
-            self._update(name, preview=replace(preview, assumed=(*preview.assumed, *planned.assumed), stop=stop))
+            self._update(name, forecast=replace(preview, assumed=(*preview.assumed, *planned.assumed), stop=stop))
         if forecast.assumed or self._reads_changing_outputs(change.unit):
             planned = replace(planned, same_outputs_as="")  # the plan used values that may change first
         if forecast.runs:
@@ -356,7 +356,7 @@ class Previews(Struct):
         name = unit.name
         plans = _has_plans(unit)
         values, preview = self._values(unit)
-        self._update(name, preview=preview)
+        self._update(name, forecast=preview)
         if preview.unknown:
             self._update(name, plan_error=f"no value is known yet for {', '.join(preview.unknown)}" if plans else None)
             return None
@@ -394,7 +394,7 @@ class Previews(Struct):
         # A new unit has no resources to destroy, so its work stays with that of its producers.
         if has_own_work and self._recorded(name):
             preview = replace(preview, independent_of=self._unrelated_producers(unit, keyed.spec, values))
-        self._update(name, preview=preview, inputs_digest=own.digest(unit, kept))
+        self._update(name, forecast=preview, inputs_digest=own.digest(unit, kept))
         self._update(name, input_values=own.fingerprint_values(unit, values))
         if plans and (runs or assumed):
             return resolution
@@ -402,7 +402,7 @@ class Previews(Struct):
             self._update(name, changes="", resources=(), destructions=())
         return None
 
-    def _values(self, unit: CheckedUnit) -> tuple[dict[str, Any], Preview]:
+    def _values(self, unit: CheckedUnit) -> tuple[dict[str, Any], ForecastBasis]:
         values = dict[str, Any]()
         assumed = list[str]()
         unknown = list[str]()
@@ -418,7 +418,7 @@ class Previews(Struct):
             if is_assumed:
                 assumed.append(label)
                 provisional[reference.pointer] = digest(found[0])
-        return values, Preview(tuple(assumed), tuple(unknown), provisional_values=provisional)
+        return values, ForecastBasis(tuple(assumed), tuple(unknown), provisional_values=provisional)
 
     def _rerun_forecasts(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> dict[UnitAddress, Forecast]:
         """Return the forecasts of the producers whose every execution runs the unit again."""
@@ -511,9 +511,9 @@ class Previews(Struct):
         environment = self.survey.prepared.name
         for name, error in errors.items():
             self._fail(name, error)
-            if preview := self.rows[name].preview:
+            if preview := self.rows[name].forecast:
                 # Reports would show the unknown inputs instead of the error.
-                self._update(name, preview=replace(preview, unknown=()))
+                self._update(name, forecast=replace(preview, unknown=()))
         self.warnings += DriverPlans(environment, errors).diagnostics
         for name in sorted(self.failures.keys() - errors.keys()):
             self.warnings.append(_preview_warning(environment, name, self.failures[name]))

@@ -6,11 +6,11 @@ import pytest
 
 from nyl.core.clock import SystemClock
 from nyl.core.structs import replace
-from nyl.engine.commands.pending_destructions import shared_destructions, with_pending_destructions
-from nyl.engine.commands.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
+from nyl.engine.planning.pending_destructions import shared_destructions, with_pending_destructions
+from nyl.engine.planning.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.prepare.workspace import Workspace
 from nyl.units.outcomes import Failed, FailureCategory, Planned, ResourceAction, ResourceChange
 from nyl.units.terraform.driver import TerraformDriver

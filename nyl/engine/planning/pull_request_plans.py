@@ -13,14 +13,14 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, map_commands
 from nyl.core.structs import replace
-from nyl.engine.commands.affected_units import unaffected_units, without_units
-from nyl.engine.commands.base_branch import with_base_work, with_unplanned_roots
-from nyl.engine.commands.pending_destructions import with_pending_destructions
-from nyl.engine.commands.plan import Planner
-from nyl.engine.commands.promoted_changes import UnitChanges, with_unplanned_promotions
-from nyl.engine.commands.routine_types import with_added_types
 from nyl.engine.model.requests import PlanRequest
 from nyl.engine.model.results import EnvironmentReport, Report
+from nyl.engine.planning.affected_units import unaffected_units, without_units
+from nyl.engine.planning.base_branch import with_base_work, with_unplanned_roots
+from nyl.engine.planning.pending_destructions import with_pending_destructions
+from nyl.engine.planning.planner import Planner
+from nyl.engine.planning.promoted_changes import UnitChanges, with_unplanned_promotions
+from nyl.engine.planning.routine_types import with_added_types
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace

@@ -9,11 +9,11 @@ from contextlib import closing, suppress
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.commands.affected_units import units_to_plan
-from nyl.engine.commands.base_branch import prepare_proposal, units_with_changed_secrets
-from nyl.engine.commands.plan import Planner
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
+from nyl.engine.planning.affected_units import units_to_plan
+from nyl.engine.planning.base_branch import prepare_proposal, units_with_changed_secrets
+from nyl.engine.planning.planner import Planner
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.workspace import Workspace

@@ -1,7 +1,6 @@
 """`nyl plan`: preview a reconcile or a teardown, without taking the lease or writing state."""
 
-import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from contextlib import closing, suppress
 from typing import Self
 
@@ -12,51 +11,41 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
-from nyl.core.sentences import Clauses, Sentence, command
+from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
-from nyl.engine.commands.driver_plans import (
+from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
+from nyl.engine.model.events import Step
+from nyl.engine.model.requests import (
+    PlanRequest,
+    check_unit_names,
+    units_by_environment,
+)
+from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Shipment, UnitReport
+from nyl.engine.model.stops import Awaited, Cause
+from nyl.engine.planning.driver_plans import (
     collect_driver_plans,
     credential_warnings,
     plannable_executions,
     plannable_teardowns,
     withheld_warnings,
 )
-from nyl.engine.commands.forecasts import OUTSIDE, Forecast, Previews, explain
-from nyl.engine.execution.agenda import RunOutcome
-from nyl.engine.execution.records import RunFacts
-from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
-from nyl.engine.model.events import Step
-from nyl.engine.model.requests import (
-    PlanRequest,
-    Selection,
-    check_unit_names,
-    units_by_environment,
-)
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Shipment, UnitReport
-from nyl.engine.model.stops import Awaited, Cause
+from nyl.engine.planning.forecasts import OUTSIDE, Forecast, Forecaster, explain
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.promotions import AssumedPromotion, unapplied_records, unpromoted_values_notice
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.sources import Source
-from nyl.engine.prepare.states import States, selected_environments, undeclared_warnings
+from nyl.engine.prepare.states import States, undeclared_warnings
 from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.teardown_reports import planned_deletions, planned_rest
-from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
 from nyl.engine.removal.teardown_warnings import (
     preview_warnings,
     rename_warnings,
-    request_warnings,
-    waiting_warnings,
     with_rename_fixes,
-    without_refused,
 )
-from nyl.engine.removal.teardowns import lifecycle_work
-from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.resolution.source_checks import undone_hotfix
 from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
@@ -67,20 +56,13 @@ from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_renam
 from nyl.engine.rules.pauses import deferred
 from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.reviewed_plan import incarnation_digest
-from nyl.engine.rules.teardown import (
-    Permissions,
-    TeardownIntent,
-    owned_kinds,
-    queued_deletions,
-    rejected_teardowns,
-)
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
-from nyl.project.resources import Enforcement, Environment
+from nyl.project.resources import Environment
 from nyl.project.units import UnitAddress
 from nyl.state.model.coordination import stored_location
-from nyl.state.model.documents import StateRecord, TeardownRequested
+from nyl.state.model.documents import StateRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
 
@@ -95,26 +77,6 @@ def plan(workspace: Workspace, request: PlanRequest) -> Report:
     Planning reads current receipts, so a consumer waits if an earlier plan would change its producer.
     """
     return Planner.open(workspace, request).report()
-
-
-def plan_teardown(
-    workspace: Workspace,
-    selection: Selection,
-    concurrency: int | None = None,
-    units: Sequence[str] = (),
-    source: str | None = None,
-) -> Report:
-    """Preview `nyl teardown` of `units`, or else of all, consumers first.
-
-    `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use.
-    """
-    workspace.listener(Step(None, "planning"))
-    invocation = Invocation.unrendered(workspace, concurrency=concurrency)
-    selected = selected_environments(workspace, selection)
-    named = units_by_environment(units, [environment.name for environment in selected]) or {}
-    jobs = {each.name: _section(invocation, each, named.get(each.name), source) for each in selected}
-    with closing(invocation.sources):
-        return Report(ReportKind.PLAN, invocation.interleave(jobs))
 
 
 class Planner(Struct, dict=True):
@@ -339,7 +301,7 @@ class Planner(Struct, dict=True):
         rows = {row.unit: plans.shown(row, _permission(survey, row)) for row in units}
         # A copy hides the work that awaits a promotion from the other environments.
         forecasts = dict(self.forecasts) if _awaits_promotion(survey.prepared) else self.forecasts
-        previews = Previews(self.invocation, survey, forecasts, rows)
+        previews = Forecaster(self.invocation, survey, forecasts, rows)
         previews.mark(plans)
         if self.request.preview:
             yield from previews.collect(recorded)
@@ -511,65 +473,3 @@ def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iter
     if commit := invocation.snapshot_commit or (proposal.commit if proposal else workspace.head):
         tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
         yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree, units)
-
-
-def _stops_teardown(row: UnitReport) -> bool:
-    return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)
-
-
-def _section(
-    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
-) -> Job[EnvironmentReport]:
-    try:
-        return (yield from _preview(invocation, environment, named, revision))
-    except NylError as error:
-        return EnvironmentReport.failed(environment.name, error)
-
-
-def _preview(
-    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
-) -> Job[EnvironmentReport]:
-    workspace = invocation.workspace
-    store = invocation.states.store(environment)
-    name = environment.name
-    snapshot = store.read()
-    now = workspace.clock.now()
-    store.check_project(snapshot)
-    ledger = load_ledger(store, snapshot, {}, now)
-    record = snapshot.environment_record
-    source = record.source_commit if record else None
-    facts = RunFacts.preview(name, Source(source or ""), snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
-    recorded = RecordedUnits(workspace, name, store.access.repository, revision)
-    if named is None:
-        intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
-    else:
-        intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
-    requested = requested_units(ledger, named)
-    apply_protections(lifecycle, ledger, environment, recorded, intent)
-    request_teardown(lifecycle, ledger, requested, intent)
-    forced = tuple(request_warnings(ledger, named or frozenset()))
-    lifecycle.agenda(ledger, named).preview()
-    deletions = lifecycle.deletions(ledger, RunOutcome())
-    units = tuple(row for unit, row in planned_deletions(deletions, {}).items() if named is None or unit in named)
-    in_turn = queued_deletions(deletions.record.decisions)
-    request = command(
-        "teardown", name, all=named is None, unit=sorted(named or ()), source=revision and shlex.quote(revision)
-    )
-    waits = tuple(warning for warning in waiting_warnings(name, deletions, request) if warning.unit not in in_turn)
-    plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
-    units = tuple(plans.shown(row) for row in units)
-    denied = [row.unit for row in units if any(result.fails(Enforcement.DENY) for result in row.policies)]
-    refused = rejected_teardowns(deletions.record.decisions, denied)
-    if override := recorded.source_commit:
-        units = tuple(replace(row, teardown_commit=override) for row in units)
-    return EnvironmentReport(
-        name,
-        units,
-        source=source,
-        desired=snapshot.desired_commit,
-        observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(forced, refused), *waits, *plans.diagnostics),
-        exit_hints=(Exit.WAITING,) if any(map(_stops_teardown, units)) else (),
-        redeploy=redeploy_command(environment, snapshot),
-    )

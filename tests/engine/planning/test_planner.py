@@ -3,8 +3,8 @@
 import pytest
 
 from nyl.core.codes import Code
-from nyl.engine.commands.forecasts import OUTSIDE
 from nyl.engine.model.requests import Proposal
+from nyl.engine.planning.forecasts import OUTSIDE
 from tests.engine.projects import initialised, planned, reconciled, verdicts
 from tests.support.worlds.world import World
 
