@@ -24,8 +24,8 @@ from nyl.engine.commands.pre_push import CheckedProject
 from nyl.engine.execution.executor import UnitExecutor
 from nyl.engine.model.results import Action, AttestationReport, Explanation, Report, UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.planning import explanations
 from nyl.engine.planning.driver_plans import DriverPlans, Plannable, SpooledPlan, _plan_changes, collect_driver_plans
-from nyl.engine.planning.forecasts import _explain_own_inputs
 from nyl.engine.prepare.environment import SourceProjects
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
@@ -221,7 +221,7 @@ def explain_own_inputs(
     receipt = observed.receipt if observed else None
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, ledger.desired_of(unit.name), receipt, promoted)
     row = UnitReport(unit=unit.name, kind=unit.rendered.kind, verdict=Action.BLOCKED, changed=changed)
-    return _explain_own_inputs(row, ledger, has_fingerprint=has_fingerprint)
+    return explanations.explain_own_inputs(row, ledger, has_fingerprint=has_fingerprint)
 
 
 def keep_looking(

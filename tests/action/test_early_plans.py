@@ -106,21 +106,21 @@ def in_process(world, monkeypatch):
 
 @pytest.mark.parametrize("error", [NylError(Code.PLAN_FAILED, "Broken.", "fix it"), RuntimeError()])
 def test_an_error_that_ends_the_common_plan_defers_only_its_environment(in_process, monkeypatch, error):
-    def warn(invocation, survey, units):
+    def warn(invocation, survey, units, reported):
         if survey.prepared.name == "eu":
             raise error
         return ()
 
-    monkeypatch.setattr(planner, "withheld_warnings", warn)
+    monkeypatch.setattr(planner, "runner_warnings", warn)
     assert json.loads(in_process()["environments"]) == ["ap", "us"]
 
 
 def test_no_separate_plan_starts_after_a_cancellation(in_process, monkeypatch):
     planned = []
 
-    def interrupt(invocation, survey, units):
+    def interrupt(invocation, survey, units, reported):
         planned.append(survey.prepared.name)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(planner, "withheld_warnings", interrupt)
+    monkeypatch.setattr(planner, "runner_warnings", interrupt)
     assert (in_process()["exit-code"], len(planned)) == (str(int(Code.RUN_CANCELLED.exit)), 1)

@@ -4,8 +4,8 @@ Without receipts, every unit has work. The base branch takes their place. If a p
 an output of `db` and is read by `dns`, all three are planned: `dns` because its input may change, and `db` because its
 plan provides the output. The other consumers of `db` are not.
 
-A unit that only reads another's remote state is no such consumer. Its plan reads the stored state, so it neither needs
-the other plan nor can show its effect.
+A unit that only reads another's remote state does not count as a consumer. Its plan reads the stored state, so it
+neither needs the other plan nor can show its effect.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Set
@@ -13,7 +13,13 @@ from contextlib import suppress
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.planning.base_branch import fingerprint_of, prepare_proposal, unit_inputs, units_with_changed_secrets
+from nyl.engine.planning.base_branch import (
+    fingerprint_of,
+    prepare_proposal,
+    proposed_commit,
+    unit_inputs,
+    units_with_changed_secrets,
+)
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote
@@ -40,7 +46,7 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
             prepared = invocation.prepare(name)
         except NylError:
             continue  # its plan reports the error
-        required = {UnitAddress(unit, name): _required(prepared, unit) for unit in prepared.order}
+        required = required_producers(prepared)
         producers |= required
         changed.update(UnitAddress(unit, name) for unit in _changed_units(invocation, prepared, base))
         if not _is_uninitialized(invocation, prepared):
@@ -60,15 +66,28 @@ def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection
     ref = f"refs/heads/{invocation.base_branch}"
     with suppress(NylError):
         base = remote.tips(ref).get(ref)
-        if base and remote.has_commit(base) and new.name in workspace.project_at(base).environments:
+        if not base or not remote.has_commit(base):
+            return new.order
+        if new.name in workspace.project_at(base).environments:
             old = prepare_proposal(workspace, invocation.sources, new.name, base)
             return changed_declarations(old, new)
     return new.order
 
 
+def required_producers(prepared: PreparedEnvironment) -> _Producers:
+    """Return the producers of an environment's units. Every address has an environment."""
+    name = prepared.name
+    producers = {}
+    for unit in prepared.order:
+        required = prepared.units[unit].required
+        producers[UnitAddress(unit, name)] = {UnitAddress(each.unit, each.environment or name) for each in required}
+    return producers
+
+
 def units_to_plan(producers: _Producers, changed: Set[UnitAddress], always: Set[UnitAddress]) -> set[UnitAddress]:
     """Return the `changed` units, their consumers, those that are `always` planned, and the producers of all these."""
     planned = set(changed)
+    # The units are in dependency order, so one pass finds the indirect consumers, and one in reverse the producers.
     for unit, needed in producers.items():
         if not planned.isdisjoint(needed):
             planned.add(unit)
@@ -93,6 +112,19 @@ def without_units(prepared: PreparedEnvironment, omitted: Collection[str]) -> Pr
     )
 
 
+def changes_setup(workspace: Workspace, base: str) -> bool:
+    """Return whether the pull request may change nyl.toml, or the workflows and actions that run nyl."""
+    try:
+        return _setup_differs(workspace, base)
+    except NylError:
+        return True
+
+
+def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
+    """Return the units of `new` that are added, or whose spec, labels or files differ."""
+    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
+
+
 def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUnit:
     def kept(addresses: Iterable[UnitAddress]) -> tuple[UnitAddress, ...]:
         return tuple(each for each in addresses if each.environment is not None or each.unit not in omitted)
@@ -100,10 +132,6 @@ def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUn
     old = unit.rendered
     rendered = replace(old, depends_on=kept(old.depends_on), followed=kept(old.followed), inferred=kept(old.inferred))
     return replace(unit, rendered=rendered, needs=unit.needs.difference(omitted))
-
-
-def _required(prepared: PreparedEnvironment, unit: str) -> set[UnitAddress]:
-    return {UnitAddress(each.unit, each.environment or prepared.name) for each in prepared.units[unit].required}
 
 
 def _is_uninitialized(invocation: Invocation, prepared: PreparedEnvironment) -> bool:
@@ -114,16 +142,8 @@ def _is_uninitialized(invocation: Invocation, prepared: PreparedEnvironment) -> 
     return False
 
 
-def changes_setup(workspace: Workspace, base: str) -> bool:
-    """Return whether the pull request may change nyl.toml, or the workflows and actions that run nyl."""
-    try:
-        return _setup_differs(workspace, base)
-    except NylError:
-        return True
-
-
 def _setup_differs(workspace: Workspace, base: str) -> bool:
-    proposal = workspace.updated_merge or workspace.head
+    proposal = proposed_commit(workspace)
     if proposal is None or not SourceRemote(workspace).has_commit(base):
         return True
     running = workspace.environ.get("GITHUB_WORKFLOW_REF", "")
@@ -136,14 +156,20 @@ def _setup_differs(workspace: Workspace, base: str) -> bool:
 
 def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) -> Collection[str]:
     """Return the units whose plan or policy results may differ from those at `base`."""
-    with suppress(NylError):
-        if old := _base_version(invocation, new, base):
-            changed = changed_declarations(old, new)
-            changed |= units_with_changed_secrets(invocation.workspace, new, base)
-            changed |= _units_with_changed_policies(invocation, new)
-            others = [name for name in new.order if name not in changed]
-            return changed.union(name for name in others if _fingerprint_may_differ(invocation, old, new, name))
-    return new.order
+    try:
+        old = _base_version(invocation, new, base)
+        if old is None:
+            return new.order
+        changed = changed_declarations(old, new)
+        changed |= units_with_changed_secrets(invocation.workspace, new, base)
+        changed |= _units_with_changed_policies(invocation, new)
+    except NylError:
+        return new.order
+    # A fingerprint can be slow, so it runs only for the remaining units.
+    for name in new.order:
+        if name not in changed and _fingerprint_may_differ(invocation, old, new, name):
+            changed.add(name)
+    return changed
 
 
 def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -> PreparedEnvironment | None:
@@ -161,24 +187,20 @@ def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -
     return prepare_proposal(workspace, invocation.sources, new.name, base)
 
 
-def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
-    """Return the units of `new` that are added, or whose spec, labels or files differ."""
-    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
-
-
 def _declaration(prepared: PreparedEnvironment, name: str) -> object:
     """Include the fields outside the execution key, because `lockfile` or a label, say, can make a plan fail."""
     unit = prepared.units.get(name)
-    return unit and (unit_inputs(prepared, name), unit.rendered.spec, unit.rendered.labels)
+    if unit is None:
+        return None
+    return unit_inputs(prepared, name), unit.rendered.spec, unit.rendered.labels
 
 
 def _units_with_changed_policies(invocation: Invocation, prepared: PreparedEnvironment) -> set[str]:
     """Return the units that an added or changed policy checks."""
     policies = invocation.load_policies()
-    changes = policies.changes if policies else None
-    if policies is None or changes is None:
+    if policies is None or policies.changes is None:
         return set()
-    names = {*changes.added, *changes.changed}
+    names = {*policies.changes.added, *policies.changes.changed}
     checked = set()
     for unit in prepared.units.values():
         versions = policies.for_execution(prepared.environment, unit, prepared.rendered.project)

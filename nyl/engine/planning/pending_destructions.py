@@ -1,5 +1,8 @@
 """Find the destructions in a pull request's changed units that its base branch plans too.
 
+Suppose that an earlier merge left the replacement of a disk waiting, and a pull request adds a tag in the same unit.
+The unit's work is then the pull request's own, but the merge must not approve the replacement, which stays `pending`.
+
 Only a unit that would lose data is planned at the base, and its tool runs only if the unit has work there. If that
 plan fails, all destructions count as the pull request's own, because it may be the fix.
 """
@@ -11,7 +14,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
-from nyl.engine.planning.affected_units import units_to_plan
+from nyl.engine.planning.affected_units import required_producers, units_to_plan
 from nyl.engine.planning.base_branch import prepare_proposal, units_with_changed_secrets
 from nyl.engine.planning.planner import Planner
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -69,7 +72,8 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
     old_addresses = {}
     for section in sections:
         name = section.environment
-        old = versions[name] = prepare_proposal(workspace, invocation.sources, name, str(section.base_source))
+        old = prepare_proposal(workspace, invocation.sources, name, str(section.base_source))
+        versions[name] = old
         # The base's plan would get the pull request's secrets, and appear to cause their effect.
         plannable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
         for row in filter(_loses_data, section.units):
@@ -85,43 +89,46 @@ def _plan_with_producers(
     invocation: Invocation, versions: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
 ) -> _Plans:
     """Plan those units that may run, with their producers, whose pending work can cause a destruction."""
-    producers = {}
-    for name, prepared in versions.items():
-        for unit in prepared.order:
-            required = prepared.units[unit].required
-            producers[UnitAddress(unit, name)] = {UnitAddress(each.unit, each.environment or name) for each in required}
+    producers: dict[UnitAddress, Set[UnitAddress]] = {}
+    for prepared in versions.values():
+        producers |= required_producers(prepared)
     planned = units_to_plan(producers, changed=frozenset(), always=units)
     named = {name: frozenset(each.unit for each in planned if each.environment == name) for name in versions}
-    order = tuple(name for name in versions if named[name])
-    invocation = replace(
-        invocation,
-        order=order,
-        rendered={name: versions[name].rendered for name in order},
-        producers={name: _environments_read(versions[name]) & set(order[:index]) for index, name in enumerate(order)},
-        checks_policies=False,
-    )
-    planner = Planner(invocation, PlanRequest(Selection(order), preview=True), named)
-    rows = {UnitAddress(row.unit, section.environment): row for section in planner.sections() for row in section.units}
-    # A unit that waits for a producer has a key only in its forecast.
-    forecasts = planner.forecasts
-    return {unit: replace(row, execution_key=forecasts[unit].key) for unit, row in rows.items() if unit in forecasts}
+    invocation = _invocation_for(invocation, [versions[name] for name in versions if named[name]])
+    planner = Planner(invocation, PlanRequest(Selection(invocation.order), preview=True), named)
+    plans = {}
+    for section in planner.sections():
+        for row in section.units:
+            address = UnitAddress(row.unit, section.environment)
+            if forecast := planner.forecasts.get(address):
+                # A unit that waits for a producer has a key only in its forecast.
+                plans[address] = replace(row, execution_key=forecast.key)
+    return plans
 
 
-def _environments_read(prepared: PreparedEnvironment) -> frozenset[str]:
-    return frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
+def _invocation_for(invocation: Invocation, versions: Sequence[PreparedEnvironment]) -> Invocation:
+    """Select the base's versions of some environments, which must be listed producers first."""
+    producers: dict[str, frozenset[str]] = {}
+    for prepared in versions:
+        read = frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
+        producers[prepared.name] = read.intersection(producers)
+    rendered = {prepared.name: prepared.rendered for prepared in versions}
+    return replace(invocation, order=tuple(rendered), rendered=rendered, producers=producers, checks_policies=False)
 
 
 def _marked(invocation: Invocation, section: EnvironmentReport, plans: _Plans) -> EnvironmentReport:
-    units = []
-    for row in section.units:
-        old = plans.get(UnitAddress(row.unit, section.environment))
-        if old is not None and old.resources:
-            proposed = _as_merged(invocation, section, row)
-            if shared := shared_destructions(proposed, old.resources):
-                pending = PendingDestructions(shared, str(section.base_source), section.observed, old.execution_key)
-                row = replace(row, pending=pending)
-        units.append(row)
-    return replace(section, units=tuple(units))
+    return replace(section, units=tuple(_with_pending(invocation, section, row, plans) for row in section.units))
+
+
+def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitReport, plans: _Plans) -> UnitReport:
+    old = plans.get(UnitAddress(row.unit, section.environment))
+    if old is None or not old.resources:
+        return row
+    shared = shared_destructions(_as_merged(invocation, section, row), old.resources)
+    if not shared:
+        return row
+    pending = PendingDestructions(shared, str(section.base_source), section.observed, old.execution_key)
+    return replace(row, pending=pending)
 
 
 def _as_merged(invocation: Invocation, section: EnvironmentReport, row: UnitReport) -> tuple[ResourceChange, ...]:

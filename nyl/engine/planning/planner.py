@@ -1,7 +1,12 @@
-"""`nyl plan`: preview a reconcile or a teardown, without taking the lease or writing state."""
+"""`nyl plan`: a dry run of a reconcile, which takes no lease and writes no state.
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from contextlib import closing, suppress
+Start at `Planner._section`, which plans one environment. It surveys the units as a run would, builds a row for each,
+adds the drivers' plans and the forecasts, and then the diagnostics. Each environment is a `Job`: a generator that
+yields while it waits for a driver, so that other environments can continue.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from contextlib import closing
 from typing import Self
 
 from msgspec import Struct, field
@@ -13,7 +18,7 @@ from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
-from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict
+from nyl.engine.execution.unit_reports import plan_verdict
 from nyl.engine.model.events import Step
 from nyl.engine.model.requests import (
     PlanRequest,
@@ -21,43 +26,33 @@ from nyl.engine.model.requests import (
     units_by_environment,
 )
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Shipment, UnitReport
-from nyl.engine.model.stops import Awaited, Cause
-from nyl.engine.planning.driver_plans import (
-    collect_driver_plans,
-    credential_warnings,
-    plannable_executions,
-    plannable_teardowns,
-    withheld_warnings,
+from nyl.engine.model.stops import Awaited
+from nyl.engine.planning.driver_plans import EXECUTIONS, collect_driver_plans, plannable_executions, plannable_teardowns
+from nyl.engine.planning.explanations import OUTSIDE, explain
+from nyl.engine.planning.forecasts import Forecaster
+from nyl.engine.planning.plan_warnings import (
+    removed_environment_warnings,
+    runner_warnings,
+    source_warnings,
+    survey_diagnostics,
+    undeclared_root_warnings,
+    with_consistent_fixes,
 )
-from nyl.engine.planning.forecasts import OUTSIDE, Forecast, Forecaster, explain
+from nyl.engine.planning.producer_forecasts import Forecast
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.project_identity import project_digest
-from nyl.engine.prepare.promotions import AssumedPromotion, unapplied_records, unpromoted_values_notice
+from nyl.engine.prepare.promotions import AssumedPromotion, unpromoted_values_notice
 from nyl.engine.prepare.recorded_units import RecordedUnits
-from nyl.engine.prepare.states import States, undeclared_warnings
-from nyl.engine.prepare.units import analyzes_sources
-from nyl.engine.prepare.validation import unused_path_warnings
+from nyl.engine.prepare.states import States
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.teardown_reports import planned_deletions, planned_rest
-from nyl.engine.removal.teardown_warnings import (
-    preview_warnings,
-    rename_warnings,
-    with_rename_fixes,
-)
 from nyl.engine.resolution.producers import UpstreamOutcome
-from nyl.engine.resolution.source_checks import undone_hotfix
-from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
-from nyl.engine.rules.conditions import former_incarnation_warnings
 from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.kept_versions import kept_hotfix
-from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_rename_step, with_run_options
-from nyl.engine.rules.pauses import deferred
-from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.next_steps import redeploy_command, with_rename_step
 from nyl.engine.rules.reviewed_plan import incarnation_digest
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
-from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey, finish_survey, start_survey
 from nyl.project.resources import Environment
 from nyl.project.units import UnitAddress
@@ -67,8 +62,9 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
 
 _WAITS = frozenset({Action.BLOCKED, Action.HELD, Action.AWAIT_APPROVAL, Action.TEARDOWN})
-_RUNS = frozenset({Action.EXECUTE, Action.AWAIT_APPROVAL})
 _Names = Mapping[str, frozenset[str]]
+"""Environment -> the names of some of its units."""
+_Rows = tuple[UnitReport, ...]
 
 
 def plan(workspace: Workspace, request: PlanRequest) -> Report:
@@ -85,18 +81,24 @@ class Planner(Struct, dict=True):
     invocation: Invocation
     request: PlanRequest
     named: _Names | None = None
+    """The units of --unit, or None for all."""
     explained: _Names | None = None
+    """The units of --explain."""
     assumed: AssumedPromotion | None = None
-    """The promotion to the only selected environment."""
+    """The promotion to the only selected environment, which is planned as if it were recorded."""
     part_without_state: Callable[[PreparedEnvironment], PreparedEnvironment] | None = None
     """Selects the units to plan in an environment that has no state. The default is all."""
     part_before_promotion: Callable[[str], Set[str] | None] | None = None
     """Selects the units to plan in a promoted environment, given its name. None stands for all."""
+
+    # These collect the results of the environments that have been planned so far.
     preceding: dict[str, UpstreamOutcome] = {}
+    """For each environment, the units that block their consumers in later ones."""
     forecasts: dict[UnitAddress, Forecast] = {}
     deployed: set[str] = field(default_factory=set)
     """The source commits of the environments' last runs."""
     uninitialized: set[str] = field(default_factory=set)
+    """The environments that have never had a state."""
 
     @classmethod
     def open(cls, workspace: Workspace, request: PlanRequest) -> Self:
@@ -126,13 +128,11 @@ class Planner(Struct, dict=True):
             sections = self.sections()
         if request.fail_on_leaving:
             sections = tuple(_fail_on_leaving(section) for section in sections)
-        removed = tuple(_removed_environment_warnings(invocation.states, self.deployed)) if request.preview else ()
-        old_names = [warning.environment for warning in removed if warning.environment]
-        sections = tuple(
-            replace(section, diagnostics=tuple(with_rename_step(each, old_names) for each in section.diagnostics))
-            for section in sections
-        )
-        return Report(ReportKind.PLAN, sections, (*removed, *_missing_unit_warnings(invocation, request)))
+        removed: list[Diagnostic] = []
+        if request.preview:
+            removed += removed_environment_warnings(invocation.states, self.deployed)
+        sections = tuple(_with_rename_steps(section, removed) for section in sections)
+        return Report(ReportKind.PLAN, sections, (*removed, *undeclared_root_warnings(invocation, request)))
 
     def sections(self) -> tuple[EnvironmentReport, ...]:
         """Plan the environments, producers first."""
@@ -151,41 +151,51 @@ class Planner(Struct, dict=True):
         # The merge does not deploy a promoted environment, so the others are planned with its recorded outputs.
         if not _awaits_promotion(prepared):
             self.preceding[name] = UpstreamOutcome(_obstacles(name, survey))
-        report = yield from self._report(name, survey)
-        if unaffected := tuple(unit for unit in prepared.order if unit not in survey.prepared.units):
+        report = yield from self._report(survey)
+        unaffected = tuple(unit for unit in prepared.order if unit not in survey.prepared.units)
+        if unaffected:
             # A reconcile would run these units, so the plan must not count as up to date.
             return replace(report, unaffected=unaffected, graph=prepared.graph, state_changes=True)
         return report
 
     def _survey(self, whole: PreparedEnvironment) -> Job[Survey]:
+        """Resolve an environment's units against its state. Raises NylError."""
         name = whole.name
-        only = self.named[name] if self.named is not None else None
+        only = self._only(name)
+        reapplied: frozenset[str] = frozenset()
         if only is not None:
             check_unit_names(name, only, whole.units)
-        snapshot, notices = self._state(whole.environment)
-        prepared = whole
-        if name in self.uninitialized and self.part_without_state is not None and not _awaits_promotion(whole):
-            prepared = self.part_without_state(whole)
+            if self.request.reapply:
+                reapplied = only
+        snapshot, state_warnings = self._state(whole.environment)
+        prepared = self._part_to_survey(whole)
         with self.invocation.open_slots() as slots:
             start = start_survey(self.invocation, prepared, snapshot, slots, planning=True)
             if len(self.invocation.order) > 1:
+                # Fingerprints can be slow, so the other environments continue while they run.
                 yield from start.own.inputs.evaluate_in_job(prepared.units.values(), self.invocation.workers)
-            reapplied = only if only is not None and self.request.reapply else frozenset[str]()
             survey = finish_survey(self.invocation, start, self.preceding, only, reapplied)
         if self.explained is not None:
             check_unit_names(name, self.explained[name], prepared.units.keys() | survey.snapshot.desired.keys())
         if survey.snapshot.environment_record is not None:
             self.deployed.add(survey.snapshot.environment_record.source_commit)
-        warnings = [*notices, *survey.warnings, *survey.secret_warnings(reapplied)]
-        warnings += _mistake_warnings(self.invocation.workspace, whole)
-        if prepared.source.override is not None:
-            store = self.invocation.states.store(prepared.environment)
-            warnings += undone_hotfix(self.invocation.workspace, prepared, store, survey.snapshot)
-        if records := unapplied_records(prepared, survey.snapshot):
-            from nyl.engine.promotion.records import rejected_promotions
+        warnings = (
+            *state_warnings,
+            *survey.warnings,
+            *survey.secret_warnings(reapplied),
+            *source_warnings(self.invocation, whole, survey.snapshot),
+        )
+        return replace(survey, warnings=warnings)
 
-            warnings += rejected_promotions(self.invocation.states, records, survey.snapshot, Severity.WARNING)
-        return replace(survey, warnings=tuple(warnings))
+    def _only(self, environment: str) -> frozenset[str] | None:
+        return None if self.named is None else self.named[environment]
+
+    def _part_to_survey(self, whole: PreparedEnvironment) -> PreparedEnvironment:
+        if self.part_without_state is None or whole.name not in self.uninitialized:
+            return whole
+        if _awaits_promotion(whole):
+            return whole  # `_unaffected` selects its units after the survey.
+        return self.part_without_state(whole)
 
     def _state(self, environment: Environment) -> tuple[StateSnapshot | None, tuple[Diagnostic, ...]]:
         """Return the state to plan against, or None for the stored one, and the warnings about it."""
@@ -195,63 +205,44 @@ class Planner(Struct, dict=True):
             return None, ()
         return _state_or_empty(self.invocation.states, environment, self.uninitialized.add)
 
-    def _report(self, name: str, survey: Survey) -> Job[EnvironmentReport]:
+    def _report(self, survey: Survey) -> Job[EnvironmentReport]:
+        """Build an environment's report from its rows, its diagnostics and the facts about its source."""
         prepared = survey.prepared
-        commit = survey.prepared.source.commit
-        only = self.named[name] if self.named is not None else None
-        units = self._declared_units(survey, only)
-        if only is None:
-            units = _with_deletions(survey, units)
+        only = self._only(prepared.name)
+        units = self._rows(survey, only)
         unaffected = self._unaffected(prepared, units)
         units = tuple(row for row in units if row.unit not in unaffected)
-        survey = replace(survey, leaving=tuple(entry for entry in survey.leaving if entry.unit not in unaffected))
-        leaving = survey.leaving if only is None else ()
-        units, plan_diagnostics = yield from self._with_driver_plans(survey, units)
-        units = tuple(replace(row, moved_from=survey.ledger.moved_from(row.unit)) for row in units)
-        declared = self.invocation.workspace.worktree.environments[name]
-        diagnostics = (
-            *prepared.upgrade_warnings((row.unit for row in units), survey.snapshot),
-            *(() if self.request.promotion else unpromoted_values_notice(prepared, declared)),
-            *survey.warnings,
-            *_stop_warnings(survey, units),
-            *self._leaving_diagnostics(name, survey, only),
-            *_at_source(survey, survey.errors(only)),
-            *standing_warnings(prepared, survey.resolutions, survey.ledger, units, _source_options(survey)),
-            *plan_diagnostics,
-            *credential_warnings(self.invocation, survey, units, plan_diagnostics),
-            *(each for each in withheld_warnings(self.invocation, survey, units) if each not in plan_diagnostics),
-        )
-        pause = survey.pausing.before.pause
-        if pause is not None and prepared.source.commit == pause.removed_commit:
-            diagnostics = tuple(deferred(each, name) for each in diagnostics)
-        return EnvironmentReport(
-            name,
-            tuple(self._explain(survey, row) for row in units),
-            source=prepared.source.commit,
-            desired=survey.snapshot.desired_commit or None,
-            observed=survey.snapshot.observed_commit or None,
-            leaving=leaving,
-            diagnostics=with_rename_fixes(survey.ledger, leaving, with_invalid_tip_fix(name, diagnostics)),
-            exit_hints=self._exits(units),
-            tree=self.invocation.workspace.objects.resolve(commit, "^{tree}"),
+        leaving = tuple(entry for entry in survey.leaving if entry.unit not in unaffected)
+        # A reconcile with --unit removes no units.
+        survey = replace(survey, leaving=leaving if only is None else ())
+
+        units, driver_diagnostics = yield from self._with_driver_plans(survey, units)
+        diagnostics = self._diagnostics(survey, units, driver_diagnostics)
+        section = EnvironmentReport(
+            prepared.name,
+            tuple(self._with_explanation(survey, row) for row in units),
             graph=prepared.graph,
-            unmet_attestations=self._has_unmet_attestations(survey, units),
-            state_changes=survey.writes_state(only, self.invocation.workspace),
-            project=project_digest(self.invocation.workspace),
-            is_new=name in self.uninitialized,
-            promoted_instead_of_head=bool(prepared.source.promotion) and commit != self.invocation.workspace.head,
-            bypasses_promotion=bool(prepared.source.override and prepared.environment.source.promotion_path),
-            is_rollback=prepared.source.is_promoted_rollback or survey.pausing.is_rollback,
-            assumes=self.assumed.command if self.assumed else None,
-            redeploy=redeploy_command(prepared.environment, survey.snapshot),
-            shipments=self._shipments(survey, units),
-            pause=pause,
-            hotfix=kept_hotfix(prepared.environment, survey.pausing.before.override),
-            replaces=survey.pausing.before.commit if prepared.source.override else None,
+            leaving=survey.leaving,
             unaffected=unaffected,
-            awaits_promotion=_awaits_promotion(prepared),
-            has_source_override=prepared.source.override is not None,
+            diagnostics=diagnostics,
+            exit_hints=self._exits(units),
+            unmet_attestations=self._has_unmet_attestations(survey, units),
         )
+        section = self._with_source_facts(survey, section)
+        # This changes the ledger, so it comes last.
+        return replace(section, state_changes=survey.writes_state(only, self.invocation.workspace))
+
+    # Rows
+
+    def _rows(self, survey: Survey, only: frozenset[str] | None) -> _Rows:
+        """Return the action of each selected unit, as far as the survey determines it."""
+        prepared = survey.prepared
+        own = own_inputs(self.invocation, prepared, None, survey.promotions)
+        selected = [name for name in prepared.order if only is None or name in only]
+        units = tuple(_declared_row(own, survey, name) for name in selected)
+        if only is None:
+            units = _with_deletions(survey, units)
+        return tuple(_with_history(survey, row) for row in units)
 
     def _unaffected(self, prepared: PreparedEnvironment, units: Iterable[UnitReport]) -> tuple[str, ...]:
         """Return the units of a promoted environment whose work, if any, comes from earlier merges."""
@@ -262,100 +253,134 @@ class Planner(Struct, dict=True):
             return ()
         return tuple(row.unit for row in units if row.unit not in selected)
 
-    def _declared_units(self, survey: Survey, only: frozenset[str] | None) -> tuple[UnitReport, ...]:
+    def _with_driver_plans(self, survey: Survey, units: _Rows) -> Job[tuple[_Rows, tuple[Diagnostic, ...]]]:
+        """Plan the ready units and the teardowns, and then the waiting units. Return the rows and the diagnostics."""
         prepared = survey.prepared
-        own = own_inputs(self.invocation, prepared, None, survey.promotions)
-        units = (
-            plan_verdict(prepared.units[unit], survey.resolutions[unit], survey.ledger, prepared.source.commit)
-            for unit in prepared.order
-            if only is None or unit in only
-        )
-        return tuple(_with_inputs(own, survey, row) if row.verdict in _RUNS else row for row in units)
+        repository = self.invocation.states.store(prepared.environment).access.repository
+        recorded = RecordedUnits(self.invocation.workspace, prepared.name, repository)
+        teardowns = plannable_teardowns(recorded, survey.deletions, units, preview=self.request.preview)
+        executions = plannable_executions(survey, units)
+        plans = yield from collect_driver_plans(self.invocation, recorded, {**executions, **teardowns})
+        rows = {}
+        for row in units:
+            limit = survey.resolutions[row.unit].decision.limit if row.unit in executions else None
+            rows[row.unit] = plans.shown(row, limit)
 
-    def _shipments(self, survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Shipment, ...]:
-        """List the commits for a chosen version, and in a Markdown report of a deployment."""
-        request = self.request
-        source = survey.prepared.source
-        is_wanted = request.promotion or source.override or request.explains_all
-        has_changes = any(row.verdict not in (Action.NONE, Action.HELD) or row.moved_from for row in units)
-        if not (is_wanted and has_changes) or request.source.proposal or source.snapshot:
-            return ()
-        from nyl.engine.resolution.shipments import source_shipments
-
-        store = self.invocation.states.store(survey.prepared.environment)
-        own = tuple(source_shipments(self.invocation.workspace, store, survey.snapshot, source.commit))
-        of_values = self.assumed.value_shipments if self.assumed else ()
-        listed = {(each.old_commit, each.new_commit) for each in own}
-        return (*own, *(each for each in of_values if (each.old_commit, each.new_commit) not in listed))
-
-    def _with_driver_plans(
-        self, survey: Survey, units: tuple[UnitReport, ...]
-    ) -> Job[tuple[tuple[UnitReport, ...], tuple[Diagnostic, ...]]]:
-        name = survey.prepared.name
-        workspace = self.invocation.workspace
-        repository = self.invocation.states.store(survey.prepared.environment).access.repository
-        recorded = RecordedUnits(workspace, name, repository)
-        leaving = plannable_teardowns(recorded, survey.deletions, units, preview=self.request.preview)
-        wanted = {**plannable_executions(survey, units), **leaving}
-        plans = yield from collect_driver_plans(self.invocation, recorded, wanted)
-        rows = {row.unit: plans.shown(row, _permission(survey, row)) for row in units}
         # A copy hides the work that awaits a promotion from the other environments.
-        forecasts = dict(self.forecasts) if _awaits_promotion(survey.prepared) else self.forecasts
-        previews = Forecaster(self.invocation, survey, forecasts, rows)
-        previews.mark(plans)
+        forecasts = dict(self.forecasts) if _awaits_promotion(prepared) else self.forecasts
+        forecaster = Forecaster(self.invocation, survey, forecasts, rows)
+        forecaster.mark(plans)
         if self.request.preview:
-            yield from previews.collect(recorded)
+            yield from forecaster.collect(recorded)
         elif self.request.plans_waiting:
-            yield from previews.try_collect(recorded)
-        return tuple(previews.rows.values()), (*plans.diagnostics, *previews.warnings)
+            yield from forecaster.try_collect(recorded)
+        return tuple(forecaster.rows.values()), (*plans.diagnostics, *forecaster.warnings)
 
-    def _leaving_diagnostics(self, name: str, survey: Survey, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
-        if not survey.leaving or only is not None:
-            return ()
-        return (
-            *rename_warnings(survey.ledger, survey.leaving),
-            *preview_warnings(name, survey.deletions),
-            leaving_warning(name, survey.leaving, survey.snapshot.desired),
-        )
+    def _with_explanation(self, survey: Survey, row: UnitReport) -> UnitReport:
+        if row.may_run:
+            return row  # The forecaster has explained it.
+        is_named = self.explained is not None and row.unit in self.explained[survey.prepared.name]
+        is_for_comment = self.request.explains_all and _has_changed(survey, row)
+        if not (is_named or is_for_comment):
+            return row
+        unit = survey.prepared.units.get(row.unit)
+        if unit is None:
+            return replace(row, explanation=OUTSIDE)
+        return replace(row, explanation=explain(unit, survey.resolutions[row.unit], survey.ledger))
 
-    def _has_unmet_attestations(self, survey: Survey, units: tuple[UnitReport, ...]) -> bool:
-        """A workflow skips an environment that is up to date, and would deploy the next stage despite a failed test."""
+    # Diagnostics and the exit code
+
+    def _diagnostics(self, survey: Survey, units: _Rows, of_drivers: Sequence[Diagnostic]) -> tuple[Diagnostic, ...]:
+        prepared = survey.prepared
+        diagnostics = list(prepared.upgrade_warnings((row.unit for row in units), survey.snapshot))
+        if self.request.promotion is None:
+            declared = self.invocation.workspace.worktree.environments[prepared.name]
+            diagnostics += unpromoted_values_notice(prepared, declared)
+        diagnostics += survey_diagnostics(survey, units, self._only(prepared.name))
+        diagnostics += of_drivers
+        diagnostics += runner_warnings(self.invocation, survey, units, reported=of_drivers)
+        return with_consistent_fixes(survey, tuple(diagnostics))
+
+    def _exits(self, units: _Rows) -> tuple[Exit, ...]:
+        if any(row.verdict in _WAITS for row in units):
+            return (Exit.WAITING,)
+        has_changes = any(row.verdict is Action.EXECUTE or row.moved_from for row in units)
+        if has_changes and self.request.detailed_exitcode:
+            return (Exit.WAITING,)
+        return ()
+
+    def _has_unmet_attestations(self, survey: Survey, units: _Rows) -> bool:
+        """Return whether a reconcile would check an attestation again, or fail because of one.
+
+        A workflow skips an environment that is up to date, and would deploy the next stage despite a failed test.
+        """
         if any(survey.resolutions[row.unit].awaits_recheck for row in units if row.unit in survey.resolutions):
             return True
         fails = self.invocation.workspace.config.orchestration.fail_on_failed_attestation
         return fails and bool(survey.attestations.failures(units))
 
-    def _exits(self, units: tuple[UnitReport, ...]) -> tuple[Exit, ...]:
-        counted = _WAITS | {Action.EXECUTE} if self.request.detailed_exitcode else _WAITS
-        moves = self.request.detailed_exitcode and any(row.moved_from for row in units)
-        return (Exit.WAITING,) if moves or any(row.verdict in counted for row in units) else ()
+    # Facts about the source
 
-    def _explain(self, survey: Survey, unit: UnitReport) -> UnitReport:
-        name = survey.prepared.name
-        checked = survey.prepared.units.get(unit.unit)
-        named = self.explained is not None and unit.unit in self.explained[name]
-        if unit.may_run or not (named or (self.request.explains_all and _has_changed(survey, unit))):
-            return unit
-        if checked is None:
-            return replace(unit, explanation=OUTSIDE)
-        return replace(unit, explanation=explain(checked, survey.resolutions[unit.unit], survey.ledger))
+    def _with_source_facts(self, survey: Survey, section: EnvironmentReport) -> EnvironmentReport:
+        """Add the commit and the state that were planned, and how that commit relates to the deployed one."""
+        workspace = self.invocation.workspace
+        environment = survey.prepared.environment
+        source = survey.prepared.source
+        deployed = survey.pausing.before
+        return replace(
+            section,
+            project=project_digest(workspace),
+            source=source.commit,
+            tree=workspace.objects.resolve(source.commit, "^{tree}"),
+            desired=survey.snapshot.desired_commit or None,
+            observed=survey.snapshot.observed_commit or None,
+            is_new=section.environment in self.uninitialized,
+            shipments=self._shipments(survey, section.units),
+            # Promotions
+            assumes=self.assumed.command if self.assumed else None,
+            awaits_promotion=_awaits_promotion(survey.prepared),
+            bypasses_promotion=bool(source.override and environment.source.promotion_path),
+            promoted_instead_of_head=bool(source.promotion) and source.commit != workspace.head,
+            redeploy=redeploy_command(environment, survey.snapshot),
+            # Rollbacks and hotfixes
+            has_source_override=source.override is not None,
+            replaces=deployed.commit if source.override else None,
+            is_rollback=source.is_promoted_rollback or survey.pausing.is_rollback,
+            pause=deployed.pause,
+            hotfix=kept_hotfix(environment, deployed.override),
+        )
+
+    def _shipments(self, survey: Survey, units: _Rows) -> tuple[Shipment, ...]:
+        """List the commits that the deployment would add and remove."""
+        request = self.request
+        source = survey.prepared.source
+        if request.source.proposal or source.snapshot:
+            return ()  # A pull request and a working tree have no final commit yet.
+        # The list may need a fetch, so only a chosen version and a Markdown report get it.
+        is_wanted = request.promotion or source.override or request.explains_all
+        has_changes = any(row.verdict not in (Action.NONE, Action.HELD) or row.moved_from for row in units)
+        if not (is_wanted and has_changes):
+            return ()
+        from nyl.engine.resolution.shipments import source_shipments
+
+        store = self.invocation.states.store(survey.prepared.environment)
+        shipments = list(source_shipments(self.invocation.workspace, store, survey.snapshot, source.commit))
+        if self.assumed:
+            # Promoted values can come from other commits than the source.
+            listed = {(each.old_commit, each.new_commit) for each in shipments}
+            for shipment in self.assumed.value_shipments:
+                if (shipment.old_commit, shipment.new_commit) not in listed:
+                    shipments.append(shipment)
+        return tuple(shipments)
 
 
 def _awaits_promotion(prepared: PreparedEnvironment) -> bool:
+    """Return whether this plans a pull request for an environment that only a later promotion deploys."""
     return prepared.source.proposal is not None and prepared.environment.source.promotion_path is not None
 
 
-def _mistake_warnings(workspace: Workspace, prepared: PreparedEnvironment) -> Iterator[Diagnostic]:
-    yield from unused_path_warnings(workspace.worktree, prepared.name)
-    if workspace.config.secrets.uses_sops:
-        from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
-
-        # A commit under review brings its own file.
-        commit = prepared.source.commit if prepared.source.is_proposal else workspace.updated_merge
-        yield from prepared_sops_warnings(workspace, prepared, commit)
-
-
 def _obstacles(name: str, survey: Survey) -> dict[str, str]:
+    """Explain, by unit, why consumers in other environments cannot read its receipt yet."""
     obstacles: dict[str, str] = {}
     for unit, resolution in survey.resolutions.items():
         reason = resolution.decision.reason
@@ -387,18 +412,29 @@ def _state_or_empty(
     return snapshot, ()
 
 
-def _with_inputs(own: OwnInputs, survey: Survey, row: UnitReport) -> UnitReport:
-    """Add the digests with which `reconcile --plan` recognizes a planned unit.
+def _declared_row(own: OwnInputs, survey: Survey, name: str) -> UnitReport:
+    """Return a declared unit's row. An execution gets the digests with which `reconcile --plan` recognizes it."""
+    unit = survey.prepared.units[name]
+    resolution = survey.resolutions[name]
+    row = plan_verdict(unit, resolution, survey.ledger, survey.prepared.source.commit)
+    if row.verdict not in EXECUTIONS:
+        return row
+    # A fingerprint also depends on producers, so only the execution key identifies the inputs of a unit that has one.
+    if unit.references and not own.has_fingerprint(unit):
+        row = replace(row, own_inputs_digest=own.digest(unit, None))
+    values = own.fingerprint_values(unit, resolution.references)
+    return replace(row, inputs_digest=digest(own.promotions.spec(unit)), input_values=values)
 
-    A fingerprint also depends on producers, so only the execution key identifies the inputs of a unit that has one.
-    """
-    unit = own.prepared.units[row.unit]
-    files = own.digest(unit, None) if unit.references and not own.has_fingerprint(unit) else None
-    values = own.fingerprint_values(unit, survey.resolutions[row.unit].references)
-    return replace(row, inputs_digest=digest(own.promotions.spec(unit)), own_inputs_digest=files, input_values=values)
+
+def _with_history(survey: Survey, row: UnitReport) -> UnitReport:
+    """Add a unit's rename, and the secrets that were rotated since its last run."""
+    row = replace(row, moved_from=survey.ledger.moved_from(row.unit))
+    if row.unit not in survey.prepared.units:
+        return row
+    return replace(row, rotated_secrets=survey.rotated_secrets(row.unit))
 
 
-def _with_deletions(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[UnitReport, ...]:
+def _with_deletions(survey: Survey, units: _Rows) -> _Rows:
     """List the units to delete first, each with the digest of its incarnation."""
     deleted = planned_deletions(survey.deletions, {entry.unit: entry for entry in survey.leaving})
     documents = survey.deletions.record.documents
@@ -407,69 +443,19 @@ def _with_deletions(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Unit
     return (*bound, *kept, *planned_rest(survey.deletions).values())
 
 
-def _permission(survey: Survey, row: UnitReport) -> Permission | None:
-    return survey.resolutions[row.unit].decision.limit if row.verdict in _RUNS else None
-
-
-def _stop_warnings(survey: Survey, units: tuple[UnitReport, ...]) -> tuple[Diagnostic, ...]:
-    """Give the next step for each unit that an approval of this plan would not start."""
-    name = survey.prepared.name
-    superseded = [
-        tip_warning(name, Sentence(f"unit {row.unit} will not run: ", row.stop.text), row.unit)
-        for row in units
-        if row.stop and row.stop.cause is Cause.NEWER_COMMIT
-    ]
-    stuck = [row for row in units if row.verdict in (Action.BLOCKED, Action.HELD)]
-    restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
-    conditions = condition_warnings(name, stuck, restored, survey.prepared.declared_source)
-    warnings = (*conditions, *former_incarnation_warnings(name, stuck))
-    return (*superseded, *_at_source(survey, warnings))
-
-
-def _at_source(survey: Survey, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
-    return with_run_options(diagnostics, survey.prepared.name, _source_options(survey))
-
-
-def _source_options(survey: Survey) -> RunOptions:
-    source = survey.prepared.source
-    return RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
-
-
 def _has_changed(survey: Survey, unit: UnitReport) -> bool:
     """Return whether a unit would run and has a previous receipt to compare with."""
     observed = survey.ledger.observed_of(unit.unit)
-    return unit.verdict in _RUNS and observed is not None and observed.receipt is not None
+    return unit.verdict in EXECUTIONS and observed is not None and observed.receipt is not None
 
 
 def _fail_on_leaving(section: EnvironmentReport) -> EnvironmentReport:
-    return replace(section, exit_hints=(*section.exit_hints, Exit.ERROR)) if section.leaving else section
+    if not section.leaving:
+        return section
+    return replace(section, exit_hints=(*section.exit_hints, Exit.ERROR))
 
 
-def _removed_environment_warnings(states: States, deployed: Iterable[str]) -> Iterator[Diagnostic]:
-    """Warn about environments that have recorded units but no declaration.
-
-    A state outside the default refs is found only if HEAD's parent or a `deployed` commit in this clone declares it.
-    """
-    workspace = states.workspace
-    locations = {}
-    with suppress(NylError):  # the environments' own plans report an unavailable remote
-        locations = states.undeclared_locations()
-    for commit in filter(None, map(workspace.objects.resolve, (*sorted(deployed), "HEAD^"))):
-        with suppress(NylError):
-            locations |= {name: before.state for name, before in workspace.project_at(commit).environments.items()}
-    declared = workspace.worktree.environments
-    yield from undeclared_warnings(states, {name: each for name, each in locations.items() if name not in declared})
-
-
-def _missing_unit_warnings(invocation: Invocation, request: PlanRequest) -> Iterator[Diagnostic]:
-    """Report the directories without a unit in the commit under review, whatever the environments run."""
-    workspace = invocation.workspace
-    proposal = request.source.proposal
-    units = [unit for each in invocation.rendered.values() for unit in each.rendering.units.values()]
-    if not analyzes_sources(units, workspace.driver_of):
-        return
-    from nyl.engine.discovery.missing_units import missing_unit_warnings
-
-    if commit := invocation.snapshot_commit or (proposal.commit if proposal else workspace.head):
-        tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-        yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree, units)
+def _with_rename_steps(section: EnvironmentReport, removed: Iterable[Diagnostic]) -> EnvironmentReport:
+    """An environment without a state may be a `removed` one under a new name, so its fix mentions that."""
+    old_names = [warning.environment for warning in removed if warning.environment]
+    return replace(section, diagnostics=tuple(with_rename_step(each, old_names) for each in section.diagnostics))

@@ -1,7 +1,10 @@
 """Find the units that a pull request changes in a promoted environment.
 
 Such an environment is usually some merges behind, so its receipts do not show which work a pull request causes. The
-base branch takes their place. With `planPullRequests`, the changed units are planned. Without it, a warning names them.
+base branch takes their place.
+
+With `planPullRequests: true`, the units that `UnitChanges.reached` returns are planned. If the field is omitted,
+`with_unplanned_promotions` warns about an edit that no earlier stage's plan shows, such as a new size only for prod.
 """
 
 from collections.abc import Container, Hashable, Iterator, Mapping, Sequence, Set
@@ -16,7 +19,12 @@ from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Report
 from nyl.engine.planning.affected_units import changed_declarations
-from nyl.engine.planning.base_branch import fingerprint_of, prepare_proposal, units_with_changed_secrets
+from nyl.engine.planning.base_branch import (
+    fingerprint_of,
+    prepare_proposal,
+    proposed_commit,
+    units_with_changed_secrets,
+)
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions, earlier_stages, source_path
@@ -46,7 +54,7 @@ class UnitChanges:
         self._commit = commit
         self._versions = cache(self._find_versions)
         self._edited = cache(self._find_edited)
-        self._fingerprint_differs = cache(self._compare_fingerprints)
+        self._fingerprint_may_differ = cache(self._compare_fingerprints)
 
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
         """Return the changed and removed units, and their consumers. In case of doubt, a unit counts as changed.
@@ -66,7 +74,7 @@ class UnitChanges:
             if name in reached:
                 continue
             is_consumer = any(map(is_reached, new.units[name].required))
-            if is_consumer or self._fingerprint_differs(environment, name) is not False:
+            if is_consumer or self._fingerprint_may_differ(environment, name):
                 reached.add(name)
         if old is not None:
             # If its rename has not been promoted, the environment still has a unit under an earlier name.
@@ -87,7 +95,10 @@ class UnitChanges:
         return changed
 
     def _edits(self, environment: str, name: str) -> UnitEdits:
-        """Compare a unit without its fingerprint command, which may need the environment's credentials."""
+        """Describe a unit's edits with values that are equal for the same edit in another environment.
+
+        This runs no fingerprint command, which may need the environment's credentials.
+        """
         old, new = self._versions(environment)
         is_edited = name in self._edited(environment)
         if name not in new.units:
@@ -96,10 +107,7 @@ class UnitChanges:
             return UnitEdits({"added"})
         declared = set[Hashable]()
         if is_edited:
-            fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
-            declared = {"edited", *fields, *self._file_edits(old, new, name)}
-            if fields:
-                declared |= value_edits(old.environment.values, new.environment.values)
+            declared = self._declared_edits(old, new, name)
         if not (_is_publication(old.units[name]) and _is_publication(new.units[name])):
             return UnitEdits(declared)
         try:
@@ -107,11 +115,18 @@ class UnitChanges:
         except NylError:
             return UnitEdits(declared, rendered=None)
 
+    def _declared_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> set[Hashable]:
+        fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
+        # "edited" also represents a change outside the spec and the files, such as a label.
+        edits: set[Hashable] = {"edited", *fields, *self._file_edits(old, new, name)}
+        if fields:
+            edits |= value_edits(old.environment.values, new.environment.values)
+        return edits
+
     def _file_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> Iterator[Hashable]:
-        before, after = (
-            unit_version(each.units[name].driver, each.units[name].rendered.spec, each.inputs[name].record).files
-            for each in (old, new)
-        )
+        """Yield the edited lines of each changed file, or else its path."""
+        before = _input_files(old, name)
+        after = _input_files(new, name)
         changed = {file for file, _ in before.items() ^ after.items()}
         old_texts = self._read(self._base, {path for _, path in changed & before.keys()})
         new_texts = self._read(self._commit, {path for _, path in changed & after.keys()})
@@ -163,8 +178,8 @@ class UnitChanges:
         removed = old.units.keys() - new.units.keys()
         return changed_declarations(old, new) | removed
 
-    def _compare_fingerprints(self, environment: str, name: str) -> bool | None:
-        """Return whether an unedited unit's fingerprint or rendered manifests differ, or None if that is unknown."""
+    def _compare_fingerprints(self, environment: str, name: str) -> bool:
+        """Return whether an unedited unit's fingerprint or rendered manifests differ, or cannot be compared."""
         old, new = self._versions(environment)
         if old is None or not new.has_fingerprint(name):
             return False
@@ -178,18 +193,18 @@ class UnitChanges:
                 known = _deployed_values(unit, snapshot)
             values = _with_placeholders(unit, known)
             if values != known and not _is_publication(unit):
-                return None  # With a placeholder, a command could read other files.
+                return True  # With a placeholder, a command could read other files.
             before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
         except NotInitialized:
             return False
         except NylError:
-            return None
+            return True
         return before != after
 
 
 def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -> Report:
     """Add a warning for each promoted environment with a unit that changed since commit `base`, but has no plan."""
-    commit = workspace.updated_merge or workspace.head
+    commit = proposed_commit(workspace)
     if commit is None:
         return report
     planned = {section.environment for section in report.environments if section.source == commit}
@@ -199,8 +214,9 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
     with closing(invocation.sources):
         for path, planned_stages in _undecided_paths(workspace.worktree, planned):
             with suppress(NylError):  # `nyl validate` reports an invalid project, and the base may have none.
-                has_base = SourceRemote(workspace).has_commit(base)
-                if has_base and (units := changes.changed_only_in(path.to_environment, planned_stages)):
+                if not SourceRemote(workspace).has_commit(base):
+                    break
+                if units := changes.changed_only_in(path.to_environment, planned_stages):
                     warnings.append(_unplanned_warning(path, units))
     return replace(report, diagnostics=(*report.diagnostics, *warnings))
 
@@ -222,6 +238,12 @@ def _undecided_paths(project: Project, planned: Container[str]) -> Iterator[tupl
             yield path, [stage.name for stage in stages if is_planned(stage)]
 
 
+def _input_files(prepared: PreparedEnvironment, name: str) -> Mapping[tuple[str, str], Hashable]:
+    """Identify the content of each of a unit's files, by source field and path."""
+    unit = prepared.units[name]
+    return unit_version(unit.driver, unit.rendered.spec, prepared.inputs[name].record).files
+
+
 def _is_publication(unit: CheckedUnit) -> bool:
     return unit.rendered.kind == PUBLICATION_KIND
 
@@ -231,8 +253,10 @@ def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot | None) -> dict[
     if snapshot is None:
         return {}
     values = Promotions(snapshot.promotions).values(unit)
+    recorded = snapshot.desired.get(unit.name)
+    # `recorded_values` returns all values or none, so a new reference would hide the others.
     for reference in unit.references:
-        values |= recorded_values(replace(unit, references=(reference,)), snapshot.desired.get(unit.name)) or {}
+        values |= recorded_values(replace(unit, references=(reference,)), recorded) or {}
     return values
 
 

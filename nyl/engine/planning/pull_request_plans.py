@@ -13,10 +13,12 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, map_commands
 from nyl.core.structs import replace
+from nyl.engine.discovery.unplanned_roots import ChangedFiles, deleted_root_warnings, unplanned_root_warnings
 from nyl.engine.model.requests import PlanRequest
 from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.engine.planning.affected_units import unaffected_units, without_units
-from nyl.engine.planning.base_branch import with_base_work, with_unplanned_roots
+from nyl.engine.planning.base_branch import proposed_commit
+from nyl.engine.planning.base_work import with_base_work
 from nyl.engine.planning.pending_destructions import with_pending_destructions
 from nyl.engine.planning.planner import Planner
 from nyl.engine.planning.promoted_changes import UnitChanges, with_unplanned_promotions
@@ -38,14 +40,9 @@ def plan_pull_request(workspace: Workspace, request: PlanRequest, base_branch: s
     invocation.base_branch = base_branch
     SourceRemote(workspace).watch([f"refs/heads/{base_branch}"])
 
-    # Without a state every unit has work, so only the affected ones are planned.
-    if request.base_commit is not None and not (request.units or request.explain):
-        unaffected = cache(partial(unaffected_units, invocation, request.base_commit))
-        planner.part_without_state = partial(_affected_part, unaffected)
-        # A promoted environment has the work of earlier merges, so the same applies there.
-        if request.source.proposal is not None:
-            changes = UnitChanges(invocation, request.base_commit, request.source.proposal.commit)
-            planner.part_before_promotion = partial(_reached_part, planner, changes, request.base_commit)
+    names_units = bool(request.units or request.explain)
+    if request.base_commit is not None and not names_units:
+        _limit_to_affected_units(planner, request.base_commit)
 
     report = planner.report()
     sections = map(_without_promoted_hotfix_warning, report.environments)
@@ -64,9 +61,21 @@ def compare_with_base(workspace: Workspace, report: Report, base: str, concurren
     compared = with_base_work(workspace, report, base)
     compared = with_pending_destructions(workspace, compared, base, concurrency)
     if _has_pending_work(compared) and _enables_deployments(workspace, base):
-        compared = report
+        compared = report  # All of the work is then the pull request's own.
     compared = with_unplanned_promotions(workspace, compared, base)
-    return with_unplanned_roots(workspace, compared, base)
+    return _with_unplanned_roots(workspace, compared, base)
+
+
+def _limit_to_affected_units(planner: Planner, base: str) -> None:
+    """Plan only the units that the pull request affects, where the receipts cannot identify them."""
+    # Without a state, every unit has work. The comparison runs only once such an environment is found.
+    unaffected = cache(partial(unaffected_units, planner.invocation, base))
+    planner.part_without_state = partial(_affected_part, unaffected)
+    # A promoted environment also has the work of earlier merges.
+    proposal = planner.request.source.proposal
+    if proposal is not None:
+        changes = UnitChanges(planner.invocation, base, proposal.commit)
+        planner.part_before_promotion = partial(_reached_part, planner, changes, base)
 
 
 def _affected_part(unaffected: Callable[[], Set[UnitAddress]], prepared: PreparedEnvironment) -> PreparedEnvironment:
@@ -110,7 +119,7 @@ def _concerns_pull_request(problem: Diagnostic, section: EnvironmentReport) -> b
     # A new value can be promoted only after the merge.
     if problem.code is Code.PROMOTION_MISSING or problem.unit in section.unaffected:
         return False
-    # Otherwise a pause, say, would cause a comment on every pull request.
+    # An unaffected environment keeps only its errors. A pause, say, would cause a comment on every pull request.
     is_affected = bool(section.units) or not section.unaffected
     return is_affected or problem.severity is Severity.ERROR
 
@@ -123,3 +132,17 @@ def _enables_deployments(workspace: Workspace, base: str) -> bool:
     """Return whether the pull request adds the first workflow that deploys. Its merge then starts all pending work."""
     before = action_commands(github_files(workspace.tree_at(base)))
     return "reconcile" not in before and "reconcile" in action_commands(github_files(workspace.root))
+
+
+def _with_unplanned_roots(workspace: Workspace, report: Report, base: str) -> Report:
+    """Add a warning for each root module that was changed or deleted since commit `base`, but has no plan."""
+    proposal = proposed_commit(workspace)
+    planned = [section.environment for section in report.environments]
+    stateless = [section.environment for section in report.environments if section.is_new]
+    warnings = list[Diagnostic]()
+    with suppress(NylError):  # The plan reports an invalid project, and the base may have none.
+        if proposal is not None and SourceRemote(workspace).has_commit(base):
+            changes = ChangedFiles(workspace, base, proposal)
+            warnings += unplanned_root_warnings(changes, planned)
+            warnings += deleted_root_warnings(changes, stateless)
+    return replace(report, diagnostics=(*report.diagnostics, *warnings))

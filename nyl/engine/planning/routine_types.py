@@ -1,6 +1,7 @@
 """Show a reviewer the types that a pull request adds to `routineReplacements`, and the replacements that they exempt.
 
-The field applies from the merge that adds it, so this plan is the last one in which those replacements are an alarm.
+If a pull request lists `aws_db_instance`, its own merge could replace a database unattended. Its plan therefore warns
+about the type, and still shows that unit's routine replacements as destructions.
 """
 
 from collections import defaultdict
@@ -27,7 +28,10 @@ def with_added_types(workspace: Workspace, report: Report, proposal: str, base_b
     if not listed:
         return report
     before = _types_on_branch(workspace, base_branch)
-    added = {unit: new for unit, types in listed.items() if (new := types - before.get(unit, frozenset()))}
+    added = {}
+    for unit, types in listed.items():
+        if new_types := types - before.get(unit, frozenset()):
+            added[unit] = new_types
     sections = []
     for section in report.environments:
         name = section.environment
@@ -37,7 +41,7 @@ def with_added_types(workspace: Workspace, report: Report, proposal: str, base_b
 
 
 def _types_on_branch(workspace: Workspace, branch: str) -> _Types:
-    """A base that cannot be read lists no types, so that every replacement stays in the alarm."""
+    """A base that cannot be read lists no types, so that every replacement is shown as a destruction."""
     ref = f"refs/heads/{branch}"
     with suppress(NylError):
         if tip := SourceRemote(workspace).tips(ref).get(ref):
@@ -58,15 +62,16 @@ def _listed_types(project: Project) -> _Types:
 
 def _unmarked(row: UnitReport) -> UnitReport:
     """Treat a unit's routine replacements like any other."""
-    lines = [f"{change.address} must be replaced" for change in row.resources or () if change.routine]
-    if not lines:
+    resources = row.resources or ()
+    routine = [f"{change.address} must be replaced" for change in resources if change.routine]
+    if not routine:
         return row
-    return replace(
-        row, resources=with_routine(row.resources or (), ()), destructions=(*(row.destructions or ()), *lines)
-    )
+    destructions = row.destructions or ()
+    return replace(row, resources=with_routine(resources, types=()), destructions=(*destructions, *routine))
 
 
 def _warnings(added: _Types) -> Iterator[Diagnostic]:
+    """Yield one warning per unit, for all environments in which it gets the same types."""
     environments = defaultdict[tuple[str, frozenset[str]], list[str]](list)
     for address, types in added.items():
         environments[address.unit, types].append(str(address.environment))

@@ -1,10 +1,14 @@
-"""`nyl plan --teardown`: a dry run of `nyl teardown`."""
+"""`nyl plan --teardown`: a dry run of `nyl teardown`.
+
+It records the same request as that command, in a ledger that is never written. The drivers then plan each teardown
+from the unit's recorded spec and files.
+"""
 
 import shlex
 from collections.abc import Sequence
 from contextlib import closing
 
-from nyl.core.diagnostics import NylError
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import Job
 from nyl.core.sentences import command
@@ -26,15 +30,16 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.states import selected_environments
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.removal.teardown_reports import planned_deletions
+from nyl.engine.removal.teardown_reports import Deletions, planned_deletions
 from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
 from nyl.engine.removal.teardown_warnings import (
     request_warnings,
     waiting_warnings,
     without_refused,
 )
-from nyl.engine.removal.teardowns import lifecycle_work
+from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
+from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import redeploy_command
 from nyl.engine.rules.teardown import (
     Permissions,
@@ -54,7 +59,7 @@ def plan_teardown(
     units: Sequence[str] = (),
     source: str | None = None,
 ) -> Report:
-    """Preview `nyl teardown` of `units`, or else of all, consumers first.
+    """Plan the teardown of `units`, or else of all, consumers first.
 
     `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use.
     """
@@ -65,10 +70,6 @@ def plan_teardown(
     jobs = {each.name: _section(invocation, each, named.get(each.name), source) for each in selected}
     with closing(invocation.sources):
         return Report(ReportKind.PLAN, invocation.interleave(jobs))
-
-
-def _stops_teardown(row: UnitReport) -> bool:
-    return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)
 
 
 def _section(
@@ -83,47 +84,73 @@ def _section(
 def _plan_environment(
     invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
 ) -> Job[EnvironmentReport]:
+    """Plan the teardown of the `named` units, or of all for None. Raises NylError where `nyl teardown` would."""
     workspace = invocation.workspace
     store = invocation.states.store(environment)
-    name = environment.name
     snapshot = store.read()
-    now = workspace.clock.now()
     store.check_project(snapshot)
-    ledger = load_ledger(store, snapshot, {}, now)
-    record = snapshot.environment_record
-    source = record.source_commit if record else None
-    facts = RunFacts.dry_run(name, Source(source or ""), snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
-    recorded = RecordedUnits(workspace, name, store.access.repository, revision)
+    ledger = load_ledger(store, snapshot, {}, workspace.clock.now())
+    recorded = RecordedUnits(workspace, environment.name, store.access.repository, revision)
+
+    lifecycle = _request(invocation, environment, ledger, recorded, named)
+    overridden = tuple(request_warnings(ledger, named or frozenset()))
+    lifecycle.agenda(ledger, named).preview()
+    deletions = lifecycle.deletions(ledger, RunOutcome())
+    waits = _wait_warnings(environment.name, deletions, named, revision)
+
+    units = [row for row in planned_deletions(deletions, {}).values() if named is None or row.unit in named]
+    plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
+    units = [plans.shown(row) for row in units]
+    if recorded.source_commit:
+        units = [replace(row, teardown_commit=recorded.source_commit) for row in units]
+
+    # A teardown that is refused overrides no protection, such as Retain, so it needs no warning about that.
+    denied = [row.unit for row in units if plans.is_denied(row.unit)]
+    refused = rejected_teardowns(deletions.record.decisions, denied)
+    return EnvironmentReport(
+        environment.name,
+        tuple(units),
+        source=lifecycle.facts.source_commit or None,
+        desired=snapshot.desired_commit,
+        observed=snapshot.observed_commit,
+        diagnostics=(*without_refused(overridden, refused), *waits, *plans.diagnostics),
+        exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, units)) else (),
+        redeploy=redeploy_command(environment, snapshot),
+    )
+
+
+def _request(
+    invocation: Invocation,
+    environment: Environment,
+    ledger: Ledger,
+    recorded: RecordedUnits,
+    named: frozenset[str] | None,
+) -> LifecycleWork:
+    """Add the request to the ledger, and return the deletions that follow from it."""
+    now = invocation.workspace.clock.now()
     if named is None:
         intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
     else:
         intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
-    requested = requested_units(ledger, named)
+    record = ledger.snapshot.environment_record
+    deployed = Source(record.source_commit if record else "")
+    facts = RunFacts.dry_run(environment.name, deployed, ledger.snapshot.desired_commit)
+    lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
+    units = requested_units(ledger, named)
     apply_protections(lifecycle, ledger, environment, recorded, intent)
-    request_teardown(lifecycle, ledger, requested, intent)
-    forced = tuple(request_warnings(ledger, named or frozenset()))
-    lifecycle.agenda(ledger, named).preview()
-    deletions = lifecycle.deletions(ledger, RunOutcome())
-    units = tuple(row for unit, row in planned_deletions(deletions, {}).items() if named is None or unit in named)
-    in_turn = queued_deletions(deletions.record.decisions)
-    request = command(
-        "teardown", name, all=named is None, unit=sorted(named or ()), source=revision and shlex.quote(revision)
-    )
-    waits = tuple(warning for warning in waiting_warnings(name, deletions, request) if warning.unit not in in_turn)
-    plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
-    units = tuple(plans.shown(row) for row in units)
-    denied = [row.unit for row in units if any(result.fails(Enforcement.DENY) for result in row.policies)]
-    refused = rejected_teardowns(deletions.record.decisions, denied)
-    if override := recorded.source_commit:
-        units = tuple(replace(row, teardown_commit=override) for row in units)
-    return EnvironmentReport(
-        name,
-        units,
-        source=source,
-        desired=snapshot.desired_commit,
-        observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(forced, refused), *waits, *plans.diagnostics),
-        exit_hints=(Exit.WAITING,) if any(map(_stops_teardown, units)) else (),
-        redeploy=redeploy_command(environment, snapshot),
-    )
+    request_teardown(lifecycle, ledger, units, intent)
+    return lifecycle
+
+
+def _wait_warnings(
+    environment: str, deletions: Deletions, named: frozenset[str] | None, revision: str | None
+) -> list[Diagnostic]:
+    """Warn about the teardowns that would wait, except those that only follow another one of this request."""
+    source = revision and shlex.quote(revision)
+    teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=source)
+    queued = queued_deletions(deletions.record.decisions)
+    return [warning for warning in waiting_warnings(environment, deletions, teardown) if warning.unit not in queued]
+
+
+def _is_held_or_needs_waiver(row: UnitReport) -> bool:
+    return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)

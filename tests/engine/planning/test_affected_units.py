@@ -8,7 +8,7 @@ from nyl.core.clock import SystemClock
 from nyl.engine.model.requests import PlanRequest, Proposal, Selection, SourceChoice
 from nyl.engine.model.results import Action, Report
 from nyl.engine.planning.affected_units import unaffected_units, units_to_plan
-from nyl.engine.planning.base_branch import with_base_work
+from nyl.engine.planning.base_work import with_base_work
 from nyl.engine.planning.pull_request_plans import plan_pull_request
 from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.workspace import Workspace

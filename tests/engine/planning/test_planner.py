@@ -4,7 +4,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.engine.model.requests import Proposal
-from nyl.engine.planning.forecasts import OUTSIDE
+from nyl.engine.planning.explanations import OUTSIDE
 from tests.engine.projects import initialised, planned, reconciled, verdicts
 from tests.support.worlds.world import World
 

@@ -7,7 +7,7 @@ import pytest
 from nyl.core.clock import SystemClock
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action
-from nyl.engine.planning.base_branch import with_base_work
+from nyl.engine.planning.base_work import with_base_work
 from nyl.engine.planning.planner import plan
 from nyl.engine.prepare.workspace import Workspace
 from tests.support.worlds.copies import copied

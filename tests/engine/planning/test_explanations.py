@@ -6,7 +6,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation
-from nyl.engine.planning.forecasts import explain
+from nyl.engine.planning.explanations import explain
 from nyl.state.model.documents import InputFile, InputRecord
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import BREAKS, KEY, OTHER_KEY, Estate, unit

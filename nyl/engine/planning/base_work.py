@@ -1,0 +1,237 @@
+"""Separate a pull request's own work from the work that is already pending on its base branch.
+
+Suppose that an earlier merge left the replacement of a disk waiting for approval. The plan of a README fix shows that
+replacement too, but merging the fix must not approve it. Its unit is therefore marked `on_base`.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
+from enum import Enum, auto
+from functools import cache, partial
+from typing import Any, NamedTuple
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.core.tracing import trace_error
+from nyl.engine.model.results import Action, EnvironmentReport, Report, UnitReport
+from nyl.engine.planning.base_branch import (
+    PrepareAt,
+    changed_secrets,
+    fingerprint_of,
+    prepare_proposal,
+    proposed_commit,
+    unit_inputs,
+    units_with_changed_secrets,
+)
+from nyl.engine.planning.base_warnings import with_base_warnings
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.remotes import SourceRemote
+from nyl.engine.prepare.workspace import Workspace
+from nyl.project.units import UnitAddress
+
+
+class _Origin(Enum):
+    """The cause of a unit's work."""
+
+    PULL_REQUEST = auto()
+    BASE = auto()
+    UNKNOWN = auto()
+
+
+class _Versions(NamedTuple):
+    """An environment as the base branch deploys it, and as the pull request does."""
+
+    old: PreparedEnvironment
+    new: PreparedEnvironment
+
+
+def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
+    """Compare a plan's warnings, work and specs with those at commit `base`. An invalid base is not an error."""
+    invocation = Invocation.unrendered(workspace)
+    with closing(invocation.sources) as sources:
+        prepare = cache(partial(prepare_proposal, workspace, sources))
+        report = with_base_warnings(invocation, report, base, prepare)
+        report = _with_origins(invocation, report, base, prepare)
+        sections = (_with_spec_changes(workspace, section, base) for section in report.environments)
+        return replace(report, environments=tuple(sections))
+
+
+def _with_origins(invocation: Invocation, report: Report, base: str, prepare: PrepareAt) -> Report:
+    """Set `on_base` for each unit with work whose declaration, files and producers are the same at commit `base`."""
+    comparison = _Comparison(invocation, report, base, prepare)
+    return replace(report, environments=tuple(map(comparison.marked, report.environments)))
+
+
+def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: str) -> EnvironmentReport:
+    """Set `spec_changes` for an edit that the units' actions do not show, such as a new deletion policy."""
+    proposal = proposed_commit(workspace)
+    if proposal is None or section.source != proposal:
+        return section
+    has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
+    if has_own_work or not (section.state_changes or section.is_new):
+        return section
+    name = section.environment
+    with suppress(NylError):
+        if SourceRemote(workspace).has_commit(base):
+            return replace(section, spec_changes=_specs(workspace, name, base) != _specs(workspace, name, proposal))
+    return replace(section, spec_changes=True)  # In doubt, the pull request has changed a spec.
+
+
+def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, Mapping[str, Any]]:
+    project = workspace.project_at(commit)
+    if environment not in project.environments:
+        return {}
+    return {name: unit.spec for name, unit in project.render(project.environments[environment]).units.items()}
+
+
+def _has_work(unit: UnitReport) -> bool:
+    return unit.verdict is not Action.NONE or unit.moved_from is not None
+
+
+class _Comparison:
+    """Compares a plan's units with the base branch. The result decides which destructions the merge approves."""
+
+    def __init__(self, invocation: Invocation, report: Report, base: str, prepare: PrepareAt) -> None:
+        self._invocation = invocation
+        self._workspace = invocation.workspace
+        self._base = base
+        self._prepare = prepare
+        self._sources = {section.environment: section.source for section in report.environments}
+        self._stateless = {section.environment for section in report.environments if section.is_new}
+        self._working = {
+            UnitAddress(row.unit, section.environment): row
+            for section in report.environments
+            for row in section.units
+            if _has_work(row) and not section.awaits_promotion
+        }
+        # The plan lists producers first, so a consumer finds their results here.
+        self._origin = cache(self._find_origin)
+        self._common_origin = cache(self._find_common_origin)
+        self._versions = cache(self._find_versions)
+        self._rotated = cache(self._find_rotated)
+
+    def marked(self, section: EnvironmentReport) -> EnvironmentReport:
+        """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
+        # No merge starts the work in a promoted environment, so none of it is pending on the base branch.
+        if section.awaits_promotion or not any(map(_has_work, section.units)):
+            return section
+        name = section.environment
+        if self._common_origin(name) is None:
+            section = replace(section, base_source=self._versions(name).old.source.commit)
+        units = []
+        for row in section.units:
+            if _has_work(row):
+                origin = self._origin(UnitAddress(row.unit, name))
+                row = replace(row, on_base=origin is _Origin.BASE, is_uncompared=origin is _Origin.UNKNOWN)
+            units.append(row)
+        return replace(section, units=tuple(units))
+
+    def _find_origin(self, address: UnitAddress) -> _Origin:
+        """Compare a unit's declaration and files, then its producers, and last its fingerprint, which is slow."""
+        environment = str(address.environment)
+        if common := self._common_origin(environment):
+            return common
+        old, new = self._versions(environment)
+        row = self._working[address]
+        is_edited = unit_inputs(old, row.unit) != unit_inputs(new, row.unit)
+        if is_edited or row.unit in self._rotated(environment):
+            return _Origin.PULL_REQUEST
+        # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
+        if row.unit not in new.units or row.verdict is Action.TEARDOWN:
+            return _Origin.BASE
+        origins = {self._origin(producer) for producer in self._changing_producers(new, row)}
+        if _Origin.PULL_REQUEST in origins:
+            return _Origin.PULL_REQUEST
+        own = self._fingerprint_origin(old, new, row)
+        if own is _Origin.BASE and _Origin.UNKNOWN in origins:
+            return _Origin.UNKNOWN
+        return own
+
+    def _find_common_origin(self, environment: str) -> _Origin | None:
+        """Return the origin of all work in an environment, or None if its units can be compared one by one."""
+        try:
+            origin = self._compare_environment(environment)
+            if origin is None:
+                self._versions(environment)  # Units can be compared only if both versions are valid.
+        except NylError as error:
+            adds_project = error.diagnostic.code is Code.PROJECT_MISSING
+            return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
+        return origin
+
+    def _compare_environment(self, environment: str) -> _Origin | None:
+        """Return the origin that follows from the Environment's own declaration, if any. Raises NylError."""
+        workspace = self._workspace
+        commit = self._sources[environment]
+        if commit is None or not SourceRemote(workspace).has_commit(self._base):
+            return _Origin.UNKNOWN
+        before = workspace.project_at(self._base).environments.get(environment)
+        after = workspace.worktree.environments[environment]
+        if before is None or before.state != after.state:
+            return _Origin.PULL_REQUEST
+        if before.source == after.source:
+            follows_branch = commit == proposed_commit(workspace)
+            if not follows_branch and not self._rotated(environment):
+                return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
+        elif before.source.promotion_path:
+            trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
+            return _Origin.UNKNOWN
+        return None
+
+    def _find_versions(self, environment: str) -> _Versions:
+        commit = str(self._sources[environment])
+        base_commit = self._base_commit(environment, commit)
+        return _Versions(self._prepare(environment, base_commit), self._prepare(environment, commit))
+
+    def _base_commit(self, environment: str, planned: str) -> str:
+        """Return the commit that the base branch deploys to an environment, instead of the `planned` one."""
+        workspace = self._workspace
+        before = workspace.project_at(self._base).environments[environment].source
+        if before != workspace.worktree.environments[environment].source:
+            return SourceRemote(workspace).revision(before.commit or before.revision or self._base)
+        if planned == proposed_commit(workspace):
+            return self._base
+        return planned  # The environment is pinned, and only its secrets differ.
+
+    def _find_rotated(self, environment: str) -> set[str]:
+        """Return the units that run because the pull request changes their secrets, or sets `secrets.redeploy`."""
+        workspace = self._workspace
+        if environment in self._stateless:  # no receipt shows the rotation
+            prepared = self._prepare(environment, str(self._sources[environment]))
+            return units_with_changed_secrets(workspace, prepared, self._base)
+        working = (row for address, row in self._working.items() if address.environment == environment)
+        rows = [row for row in working if row.rotated_secrets]
+        if not rows:
+            return set()
+        if not workspace.config_at(self._base).secrets.redeploy:
+            return {row.unit for row in rows}
+        changed = changed_secrets(workspace, environment, self._base)
+        return {row.unit for row in rows if changed.intersection(row.rotated_secrets)}
+
+    def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
+        """Yield the producers whose work contributes to a unit's plan."""
+        unit = prepared.units[row.unit]
+        unrelated = row.forecast.independent_of if row.forecast else frozenset()
+        for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
+            address = UnitAddress(producer.unit, producer.environment or prepared.name)
+            if address in self._working and address not in unrelated:
+                yield address
+
+    def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
+        """Compare a unit's fingerprint or rendered manifests, which can depend on any file."""
+        unit = new.units[row.unit]
+        if not new.has_fingerprint(row.unit):
+            return _Origin.BASE
+        trees = {self._workspace.objects.resolve(each.source.commit, "^{tree}") for each in (old, new)}
+        if len(trees) == 1:
+            return _Origin.BASE  # Both commits have the same files.
+        if row.input_values is None and (unit.references or unit.promotions):
+            trace_error(f"Cannot compare {new.name}/{row.unit}, because its inputs are not known yet.")
+            return _Origin.UNKNOWN
+        values = row.input_values or {}
+        try:
+            before, after = (fingerprint_of(self._invocation, each, row.unit, values) for each in (old, new))
+        except NylError:
+            return _Origin.UNKNOWN
+        return _Origin.BASE if before == after else _Origin.PULL_REQUEST

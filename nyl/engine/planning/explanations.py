@@ -1,0 +1,52 @@
+"""Explain how a unit's inputs differ from those of its receipt, for `nyl plan --explain` and for comments."""
+
+from nyl.core.sentences import phrased
+from nyl.core.structs import replace
+from nyl.engine.model.results import (
+    Explanation,
+    UnitReport,
+)
+from nyl.engine.prepare.units import CheckedUnit
+from nyl.engine.resolution.resolver import Resolution
+from nyl.engine.rules.execution_key import (
+    changed_inputs,
+)
+from nyl.engine.rules.ledger import Ledger
+
+OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))
+"""The explanation for a unit that is leaving."""
+
+
+def explain(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation:
+    """Compare a resolution with the desired document that produced the receipt.
+
+    This is impossible after a failed attempt, which replaces that document.
+    """
+    if resolution.resolved_spec is None or resolution.inputs is None:
+        return Explanation(other=(resolution.decision.reason or "the unit is not resolved",))
+    observed = ledger.observed_of(unit.name)
+    recorded = ledger.desired_of(unit.name)
+    receipt = observed.receipt if observed else None
+    changed = changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, recorded, receipt)
+    return changed or _incomparable(unit.name, ledger)
+
+
+def explain_own_inputs(row: UnitReport, ledger: Ledger, *, has_fingerprint: bool) -> Explanation:
+    """Explain how a waiting unit's unresolved spec, promoted values and files differ from those of its receipt."""
+    explanation = row.changed or _incomparable(row.unit, ledger)
+    if has_fingerprint and ledger.desired_of(row.unit) is not None:
+        note = "its fingerprint or rendered manifests depend on its producers and were not compared"
+        return replace(explanation, other=(*explanation.other, note))
+    return explanation
+
+
+def _incomparable(unit: str, ledger: Ledger) -> Explanation:
+    observed = ledger.observed_of(unit)
+    if observed is None or observed.receipt is None or ledger.desired_of(unit) is None:
+        note = phrased("the unit has no receipt to compare with", "the unit has no deployment to compare with")
+    else:
+        note = phrased(
+            "the receipt's inputs are no longer stored because a later execution failed",
+            "the deployed inputs are no longer stored because a later run failed",
+        )
+    return Explanation(other=(note,))

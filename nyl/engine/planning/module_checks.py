@@ -1,0 +1,129 @@
+"""Find the errors that fail a pull request, in the units that it edits and that have no usable plan.
+
+If `app` uses an output that the same pull request adds to `network`, its provisional plan fails, which is harmless.
+A typo in `app` would fail the deployment, though. Validating the module without its inputs distinguishes the two.
+`engine/rules/own_errors.py` decides which units need that.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from nyl.core import pointers
+from nyl.core.process.cancellation import Job
+from nyl.core.structs import replace
+from nyl.engine.model.results import (
+    Action,
+    UnitReport,
+)
+from nyl.engine.prepare.checkouts import plan_checkouts
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.units import CheckedUnit, is_terraform
+from nyl.engine.rules.own_errors import ErrorCheck, error_check
+from nyl.engine.run.survey import Survey
+from nyl.project.units import COMMON_REFERENCE_FIELDS
+from nyl.units.outcomes import Failed, FailureCategory, Planned
+
+if TYPE_CHECKING:  # an empty plan does not import the executor
+    from nyl.engine.execution.executor import UnitExecutor
+    from nyl.units.context import UnitContext
+
+_NEEDS_MOCKS = Failed(
+    FailureCategory.EXECUTION,
+    True,
+    "it needs `mock_outputs`, which nyl never applies, and no dependency will add an output; correct the output's "
+    "name, or move the value to `inputs`",
+)
+
+
+class ModuleChecks:
+    """Checks the units of one environment."""
+
+    def __init__(self, survey: Survey, inputs_may_change: Callable[[CheckedUnit], bool]) -> None:
+        self._survey = survey
+        self._inputs_may_change = inputs_may_change
+        self._mocked: set[str] = set()
+
+    def note_mocks(self, unit: CheckedUnit, planned: Planned) -> None:
+        """Remember if a plan needs Terragrunt's mocks, although no producer will add the missing output."""
+        uses_mocks = is_terraform(unit.rendered) and bool(planned.assumed)
+        # Until nyl deploys the environment, the team's own Terragrunt may apply a mock on purpose.
+        is_deployed = bool(self._survey.snapshot.observed)
+        if uses_mocks and is_deployed and not self._inputs_may_change(unit):
+            self._mocked.add(unit.name)
+
+    def unplanned(self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]) -> dict[str, Failed | None]:
+        """Return the units without a usable plan, each with its failure, or None if no plan was attempted."""
+        unplanned: dict[str, Failed | None] = {}
+        for row in rows:
+            lacks_provisional_plan = row.may_run and row.plan_error is not None
+            if row.unit in self._mocked:
+                unplanned[row.unit] = _NEEDS_MOCKS
+            elif lacks_provisional_plan or self._is_blocked_module(row):
+                unplanned[row.unit] = failures.get(row.unit)
+        return unplanned
+
+    def own_errors(self, executor: "UnitExecutor", unplanned: Mapping[str, Failed | None]) -> Job[dict[str, Failed]]:
+        """Return the errors that no producer could fix. Outside a pull request, there are none."""
+        if not unplanned:
+            return {}
+        from nyl.engine.planning.affected_units import edited_units
+
+        prepared = self._survey.prepared
+        edited = edited_units(executor.invocation, prepared)
+        errors = {}
+        undecided = []
+        for name, failed in unplanned.items():
+            may_change = self._inputs_may_change(prepared.units[name])
+            check = error_check(failed, is_edited=name in edited, inputs_may_change=may_change)
+            if check is ErrorCheck.VALIDATE:
+                undecided.append(name)
+            elif check is ErrorCheck.FAIL and failed is not None:
+                errors[name] = failed
+        results = yield from executor.in_parallel(lambda name, own: partial(_validate, own, prepared, name), undecided)
+        return errors | {name: error for name, error in results.items() if error is not None}
+
+    def _is_blocked_module(self, row: UnitReport) -> bool:
+        """Return whether a pull request's Terraform unit gets no forecast, as when it awaits a promotion."""
+        prepared = self._survey.prepared
+        if not prepared.source.is_proposal or row.unit not in prepared.units:
+            return False
+        stays_blocked = row.verdict in (Action.BLOCKED, Action.HELD) and not row.may_run
+        return stays_blocked and is_terraform(prepared.units[row.unit].rendered)
+
+
+def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str) -> Failed | None:
+    """Validate a unit's files in a slot, without its producers' results. Returns None if that finds no error."""
+    from nyl.units.execution import find_source_error, validates_source
+
+    unit = prepared.units[name]
+    workspace = executor.invocation.workspace
+    if workspace.cancelled() or not validates_source(unit.driver):
+        return None
+    spec = _without_unknown_values(unit)
+    generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
+    if generates_files and spec.get("env") != unit.rendered.spec.get("env"):
+        return None  # Without one of its environment variables, it could generate an invalid module.
+    workspace.progress(executor.environment, f"validating {name}")
+    error: Failed | None = None
+
+    def find_error(context: "UnitContext") -> None:
+        nonlocal error
+        error = find_source_error(unit.driver, unit.resolved(prepared.name, spec), context)
+
+    # A failure to start, such as a missing secret, is not an error in the files. The warnings would repeat the plan's.
+    quiet = replace(executor, warnings=[])
+    quiet.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), find_error, spec=spec)
+    return error
+
+
+def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
+    """Omit each variable that contains a reference. The rest of its value could have the wrong type."""
+    spec = unit.rendered.spec
+    unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
+    unknown = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
+    for field in unknown.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
+        entries = {} if field in unresolved else pointers.get(spec, field)
+        known = {name: value for name, value in entries.items() if pointers.join(field, name) not in unknown}
+        spec = pointers.replace(spec, field, known)
+    return spec

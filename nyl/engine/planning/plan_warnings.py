@@ -1,0 +1,189 @@
+"""Collect a plan's warnings and errors: those about one environment, and those about the whole project.
+
+A warning that `status` and `reconcile` show too belongs in `engine/run/standing_warnings.py` instead.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.sentences import Sentence, command
+from nyl.core.structs import replace
+from nyl.engine.execution.unit_reports import condition_warnings
+from nyl.engine.model.requests import (
+    PlanRequest,
+)
+from nyl.engine.model.results import (
+    Action,
+    UnitReport,
+)
+from nyl.engine.model.stops import Cause
+from nyl.engine.planning.driver_plans import EXECUTIONS
+from nyl.engine.prepare.environment import PreparedEnvironment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.promotions import unapplied_records
+from nyl.engine.prepare.states import States, undeclared_warnings
+from nyl.engine.prepare.units import analyzes_sources
+from nyl.engine.prepare.validation import unused_path_warnings
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.removal.leaving import leaving_warning
+from nyl.engine.removal.teardown_warnings import (
+    preview_warnings,
+    rename_warnings,
+    with_rename_fixes,
+)
+from nyl.engine.resolution.source_checks import undone_hotfix
+from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
+from nyl.engine.rules.conditions import former_incarnation_warnings
+from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.engine.rules.pauses import deferred
+from nyl.engine.run.standing_warnings import standing_warnings
+from nyl.engine.run.survey import Survey
+from nyl.project.config import SecretsProviderKind
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.outcomes import FailureCategory
+
+
+def source_warnings(
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
+) -> Iterator[Diagnostic]:
+    """Warn about mistakes in an environment's declarations and secrets, and in the version that it would deploy."""
+    workspace = invocation.workspace
+    yield from unused_path_warnings(workspace.worktree, prepared.name)
+    if workspace.config.secrets.uses_sops:
+        from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
+
+        # A commit under review has its own secrets file.
+        commit = prepared.source.commit if prepared.source.is_proposal else workspace.updated_merge
+        yield from prepared_sops_warnings(workspace, prepared, commit)
+    if prepared.source.override is not None:
+        store = invocation.states.store(prepared.environment)
+        yield from undone_hotfix(workspace, prepared, store, snapshot)
+    if records := unapplied_records(prepared, snapshot):
+        from nyl.engine.promotion.records import rejected_promotions
+
+        yield from rejected_promotions(invocation.states, records, snapshot, Severity.WARNING)
+
+
+def survey_diagnostics(
+    survey: Survey, units: tuple[UnitReport, ...], only: frozenset[str] | None
+) -> Iterator[Diagnostic]:
+    """Report the units that stop, leave or cannot be resolved. `only` has the units of --unit."""
+    prepared = survey.prepared
+    source = prepared.source
+    # A printed fix must deploy the same version as this plan.
+    options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
+    yield from survey.warnings
+    yield from _stop_warnings(survey, units, options)
+    if survey.leaving:
+        yield from rename_warnings(survey.ledger, survey.leaving)
+        yield from preview_warnings(prepared.name, survey.deletions)
+        yield leaving_warning(prepared.name, survey.leaving, survey.snapshot.desired)
+    yield from with_run_options(survey.errors(only), prepared.name, options)
+    yield from standing_warnings(prepared, survey.resolutions, survey.ledger, units, options)
+
+
+def runner_warnings(
+    invocation: Invocation, survey: Survey, units: Iterable[UnitReport], reported: Sequence[Diagnostic]
+) -> Iterator[Diagnostic]:
+    """Warn about the variables and secrets that units would lack here, unless a driver plan has `reported` them."""
+    workspace = invocation.workspace
+    running = [row.unit for row in units if row.verdict in EXECUTIONS or row.may_run]
+    # A pull request is not deployed where it is planned, so its runner need not have the credentials.
+    if not survey.prepared.source.is_proposal:
+        failed = {each.unit for each in reported if each.code is Code.PLAN_FAILED}
+        for name in running:
+            if name not in failed:
+                yield from _credential_warnings(workspace, survey, name)
+    for name in running:
+        yield from (each for each in _withheld_warnings(workspace, survey, name) if each not in reported)
+
+
+def with_consistent_fixes(survey: Survey, diagnostics: tuple[Diagnostic, ...]) -> tuple[Diagnostic, ...]:
+    """Correct the fixes that would not work during a pause, with an invalid newer commit, or for a renamed unit."""
+    name = survey.prepared.name
+    pause = survey.pausing.before.pause
+    if pause is not None and survey.prepared.source.commit == pause.removed_commit:
+        diagnostics = tuple(deferred(each, name) for each in diagnostics)
+    return with_rename_fixes(survey.ledger, survey.leaving, with_invalid_tip_fix(name, diagnostics))
+
+
+def removed_environment_warnings(states: States, deployed: Iterable[str]) -> Iterator[Diagnostic]:
+    """Warn about environments that have recorded units but no declaration.
+
+    A state outside the default refs is found only if HEAD's parent or a `deployed` commit in this clone declares it.
+    """
+    workspace = states.workspace
+    locations = {}
+    with suppress(NylError):  # the environments' own plans report an unavailable remote
+        locations = states.undeclared_locations()
+    for revision in (*sorted(deployed), "HEAD^"):
+        commit = workspace.objects.resolve(revision)
+        if commit is None:
+            continue
+        with suppress(NylError):  # an earlier commit may have no valid project
+            locations |= {name: before.state for name, before in workspace.project_at(commit).environments.items()}
+    declared = workspace.worktree.environments
+    yield from undeclared_warnings(states, {name: each for name, each in locations.items() if name not in declared})
+
+
+def undeclared_root_warnings(invocation: Invocation, request: PlanRequest) -> Iterator[Diagnostic]:
+    """Report the root modules without a unit in the commit under review, whatever the environments run."""
+    workspace = invocation.workspace
+    proposal = request.source.proposal
+    units = [unit for each in invocation.rendered.values() for unit in each.rendering.units.values()]
+    if not analyzes_sources(units, workspace.driver_of):
+        return
+    from nyl.engine.discovery.missing_units import missing_unit_warnings
+
+    reviewed = proposal.commit if proposal else workspace.head
+    commit = invocation.snapshot_commit or reviewed
+    if commit:
+        tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+        yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree, units)
+
+
+def _stop_warnings(survey: Survey, units: Sequence[UnitReport], options: RunOptions) -> Iterator[Diagnostic]:
+    """Give the next step for each unit that an approval of this plan would not start."""
+    name = survey.prepared.name
+    for row in units:
+        if row.stop and row.stop.cause is Cause.NEWER_COMMIT:
+            yield tip_warning(name, Sentence(f"unit {row.unit} will not run: ", row.stop.text), row.unit)
+    stuck = [row for row in units if row.verdict in (Action.BLOCKED, Action.HELD)]
+    restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
+    conditions = condition_warnings(name, stuck, restored, survey.prepared.declared_source)
+    yield from with_run_options((*conditions, *former_incarnation_warnings(name, stuck)), name, options)
+
+
+def _credential_warnings(workspace: Workspace, survey: Survey, name: str) -> Iterator[Diagnostic]:
+    environment = survey.prepared.name
+    unit = survey.prepared.units[name]
+    spec = survey.resolutions[name].resolved_spec or unit.rendered.spec
+    if "env" not in spec and not hasattr(unit.driver, "secrets"):
+        return
+    from nyl.units.admission import missing_credentials, secret_keys
+    from nyl.units.remedies import remedy
+
+    keys = secret_keys(unit.driver, unit.rendered.spec)
+    has_env_secrets = workspace.config.secrets.provider is SecretsProviderKind.ENV
+    missing = "; ".join(missing_credentials(spec, workspace.environ, keys, has_env_secrets=has_env_secrets))
+    if not missing:
+        return
+    message = f"unit {name} cannot run here: {missing}"
+    fix = Sentence(remedy(missing, FailureCategory.CREDENTIALS), " where ", command("reconcile", environment), " runs")
+    yield Diagnostic(
+        Code.CREDENTIALS_MISSING, message, fix, Severity.WARNING, environment, name, unit.rendered.location
+    )
+
+
+def _withheld_warnings(workspace: Workspace, survey: Survey, name: str) -> Iterator[Diagnostic]:
+    """Warn about the variables that are set here, but that the unit would not receive."""
+    from nyl.units.withheld import Choices, withheld_targets
+
+    prepared = survey.prepared
+    unit = prepared.units[name].rendered
+    choices = Choices.of(unit, prepared.rendered.environment, prepared.rendered.project.config)
+    spec = survey.resolutions[name].resolved_spec or unit.spec
+    for withheld in withheld_targets(spec, workspace.environ, workspace.config.runner_variables):
+        yield replace(choices.warning(withheld), environment=prepared.name, unit=name)

@@ -1,0 +1,311 @@
+"""Keep the expected result of each unit that may run, and derive its effect on the unit's consumers.
+
+Suppose that `app` reads the output `host` of `db`, which has work. If the plan of `db` determines `host`, `app` is
+planned with that value. Otherwise the value in the last receipt is *assumed*, and without a receipt it is *unknown*.
+
+A unit that reads a producer's Terraform state has no such references. It gets work if the producer changes an output or
+replaces a resource, as `engine/rules/readers.py` explains.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any
+
+from msgspec import Struct
+
+from nyl.core.canonical import digest
+from nyl.core.diagnostics import NylError
+from nyl.core.pointers import field_path
+from nyl.core.sentences import phrased
+from nyl.core.structs import replace
+from nyl.engine.model.references import Reference
+from nyl.engine.model.results import (
+    ForecastBasis,
+)
+from nyl.engine.prepare.units import CheckedUnit, is_terraform
+from nyl.engine.resolution.producers import ProducerReceipt, Unavailable
+from nyl.engine.rules.decision import Decision
+from nyl.engine.rules.execution_key import (
+    outputs_run,
+    rerun_dependencies,
+)
+from nyl.engine.rules.readers import is_recorded_state, new_replacement, read_producers
+from nyl.engine.run.survey import Survey
+from nyl.project.units import UnitAddress
+from nyl.units.outcomes import Planned
+
+
+class Forecast(Struct, frozen=True):
+    """A unit's expected result."""
+
+    recorded: ProducerReceipt | None
+    """Its last receipt, or None if it is new."""
+    key: str | None = None
+    """The execution key that its receipt will have, if that is known."""
+    outputs: Mapping[str, Any] = {}
+    """The outputs that its plan determines."""
+    runs: bool = True
+    assumed: bool = False
+    """Whether the forecast depends on assumed or unknown inputs."""
+    keeps_outputs: bool = False
+    """Whether its plan keeps all outputs and resources, so that the readers of its Terraform state get no work."""
+    has_state: bool = False
+    """Whether it is a Terraform unit that may run."""
+    replaces: bool = False
+    """Whether its plan, or that of a state that it reads, deletes, replaces or recreates a resource."""
+    removes_output: bool = False
+    """Whether its plan, or that of a state that it reads, removes an output."""
+    is_idle: bool = False
+    """Whether it will not run or has an empty Terraform plan, and the same is true of its producers."""
+
+    def value(self, reference: Reference) -> tuple[Any, bool] | None:
+        """Return a reference's value and whether it is assumed, or None if it is unknown."""
+        if reference.output is not None and reference.output in self.outputs:
+            return self.outputs[reference.output], self.assumed
+        if self.recorded is not None:
+            with suppress(NylError):  # The receipt lacks an output that the producer has yet to add.
+                return self.recorded.value(reference), self.runs or self.assumed
+        return None
+
+
+class ProducerForecasts:
+    """The forecasts as one environment sees them. Store a unit's producers before the unit itself."""
+
+    def __init__(self, survey: Survey, forecasts: dict[UnitAddress, Forecast]) -> None:
+        """All environments of a plan share `forecasts`, so each of its addresses has an environment."""
+        self._survey = survey
+        self._environment = survey.prepared.name
+        self._forecasts = forecasts
+        self._behind_unplanned: set[str] = set()
+        """The units that depend, also indirectly, on a producer whose changes this plan may not show."""
+
+    # Storing forecasts
+
+    def store(self, unit: CheckedUnit, key: str | None, *, runs: bool = True, assumed: bool = False) -> None:
+        """Store the forecast of a unit that may run. Until `add_plan`, it may change any of its outputs."""
+        self._forecasts[self._address_of(unit)] = Forecast(
+            self.recorded(unit.name),
+            key,
+            runs=runs,
+            assumed=assumed,
+            has_state=is_terraform(unit.rendered),
+            is_idle=not runs and self._has_idle_producers(unit),
+        )
+
+    def store_skipped(self, unit: CheckedUnit, kept: ProducerReceipt) -> None:
+        """Store the forecast of a forward-only unit that keeps its receipt."""
+        self._forecasts[self._address_of(unit)] = _keeping(kept)
+
+    def add_plan(self, unit: CheckedUnit, planned: Planned, decision: Decision) -> None:
+        """Complete a stored forecast with the result of the unit's driver plan."""
+        address = self._address_of(unit)
+        # A script may have effects that its plan does not show.
+        is_empty = is_terraform(unit.rendered) and not (planned.text or planned.assumed)
+        self._forecasts[address] = replace(
+            self._forecasts[address],
+            outputs=planned.outputs or {},
+            keeps_outputs=self._keeps_outputs(unit, planned, decision),
+            replaces=not planned.keeps_resources or self.reads_replacement(unit),
+            removes_output=planned.removes_output or self._reads_removal(unit),
+            is_idle=is_empty and self._has_idle_producers(unit),
+        )
+
+    def note_unplanned_producers(self, unit: CheckedUnit) -> None:
+        """Remember if a unit depends, also indirectly, on another environment's unit that has no forecast."""
+        for producer in (*self._producers(unit), *unit.rendered.followed):
+            address = self._absolute(producer)
+            if address.environment == self._environment:
+                is_unplanned = address.unit in self._behind_unplanned
+            else:
+                is_unplanned = address not in self._forecasts
+            if is_unplanned:
+                self._behind_unplanned.add(unit.name)
+
+    # Looking up forecasts
+
+    def of(self, consumer: CheckedUnit, producer: UnitAddress) -> Forecast:
+        """Return the forecast of one of a unit's producers. A producer without work keeps its receipt."""
+        if forecast := self._expected(producer):
+            return forecast
+        current = self._producers(consumer)[producer.seen_from(self._environment)]
+        assert isinstance(current, ProducerReceipt)
+        return _keeping(current)
+
+    def recorded(self, name: str) -> ProducerReceipt | None:
+        """Return the last receipt of a unit in this environment, even if it is outdated."""
+        ledger = self._survey.ledger
+        observed = ledger.observed_of(name)
+        provenance = ledger.provenance_of(name)
+        if observed is None or observed.receipt is None or provenance is None:
+            return None
+        return ProducerReceipt(observed.receipt, provenance, ledger.artifact)
+
+    def _expected(self, producer: UnitAddress) -> Forecast | None:
+        """Return the forecast of a producer that may run, or whose attestations the run checks again."""
+        address = self._absolute(producer)
+        if address in self._forecasts:
+            return self._forecasts[address]
+        if address.environment != self._environment:
+            return None
+        resolution = self._survey.resolutions[address.unit]
+        if not resolution.awaits_recheck:
+            return None
+        return Forecast(self.recorded(address.unit), resolution.key, runs=False)
+
+    def _producers(self, unit: CheckedUnit) -> Mapping[UnitAddress, ProducerReceipt | Unavailable]:
+        return self._survey.resolutions[unit.name].producers
+
+    def _address_of(self, unit: CheckedUnit) -> UnitAddress:
+        return UnitAddress(unit.name, self._environment)
+
+    def _absolute(self, address: UnitAddress) -> UnitAddress:
+        return UnitAddress(address.unit, address.environment or self._environment)
+
+    # Waiting for producers
+
+    def awaited(self, unit: CheckedUnit) -> list[UnitAddress]:
+        """Return the producers that block a unit, or that may run and give it new work.
+
+        A producer whose drift repair awaits approval blocks no consumer, because its receipt is still current. A
+        reconcile with that approval runs the consumers too, so the plan must cover them.
+        """
+        giving_work = set(read_producers(unit.rendered, self._environment))
+        giving_work.update(reference.producer.seen_from(self._environment) for reference in unit.references)
+        awaited = []
+        for address, producer in self._producers(unit).items():
+            may_give_work = address in giving_work and self._absolute(address) in self._forecasts
+            if may_give_work or isinstance(producer, Unavailable):
+                awaited.append(address)
+        return awaited
+
+    def will_unblock(self, unit: CheckedUnit) -> bool:
+        """Return whether a unit waits for producers, and the same reconcile may complete them all."""
+        awaited = self.awaited(unit)
+        attested_externally = {requirement.producer for requirement in unit.requirements if requirement.external}
+        for address in awaited:
+            forecast = self._expected(address)
+            if forecast is None:
+                return False
+            if address in attested_externally and not forecast.assumed:
+                return False  # The producer's new receipt needs `nyl attest` first.
+        return bool(awaited)
+
+    def inputs_may_change(self, unit: CheckedUnit) -> bool:
+        """Return whether a producer or a promotion may change a unit's plan before it runs."""
+        awaits_promotion = bool(self._survey.promotions.missing(unit))
+        return awaits_promotion or not self._has_idle_producers(unit)
+
+    def _has_idle_producers(self, unit: CheckedUnit) -> bool:
+        if unit.name in self._behind_unplanned:
+            return False
+        forecasts = map(self._expected, self._producers(unit))
+        return all(each is None or each.is_idle for each in forecasts)
+
+    # References and `dependsOn`
+
+    def reference_values(self, unit: CheckedUnit) -> tuple[dict[str, Any], ForecastBasis]:
+        """Return the expected values of a unit's references, by pointer, and which of them are assumed or unknown."""
+        values: dict[str, Any] = {}
+        assumed = []
+        unknown = []
+        provisional: dict[str, str | None] = {}
+        for reference in unit.references:
+            label = f"{field_path(reference.pointer, 'spec')} ({reference})"
+            found = self.of(unit, reference.producer).value(reference)
+            if found is None:
+                unknown.append(label)
+                provisional[reference.pointer] = None
+                continue
+            value, is_assumed = found
+            values[reference.pointer] = value
+            if is_assumed:
+                assumed.append(label)
+                provisional[reference.pointer] = digest(value)
+        return values, ForecastBasis(tuple(assumed), tuple(unknown), provisional_values=provisional)
+
+    def assumed_dependencies(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> Iterator[str]:
+        """Describe the dependencies that can run a unit again, and whose own forecasts are only assumed."""
+        for address in rerun_dependencies(spec):
+            if self.of(unit, address).assumed:
+                yield phrased(f"spec.dependsOn (execution key of {address})", f"spec.dependsOn (inputs of {address})")
+        for address in self._followed(unit):
+            if self.of(unit, address).assumed:
+                yield f"spec.dependsOn (result of {address})"
+
+    def may_change_lookups(self, unit: CheckedUnit) -> bool:
+        """Return whether a `dependsOn` producer runs first. It may change any value that the unit's tool looks up."""
+        declared = [address for address in unit.rendered.depends_on if address not in unit.rendered.inferred]
+        return any(self.of(unit, address).runs for address in (*declared, *self._followed(unit)))
+
+    def unrelated(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> frozenset[UnitAddress]:
+        """Return the producers whose work changes nothing in a unit's expected execution key."""
+        related = rerun_dependencies(spec)
+        for reference in unit.references:
+            if _changes_value(self.of(unit, reference.producer), reference):
+                related.append(reference.producer)
+        producers = frozenset(map(self._absolute, self._producers(unit)))
+        return producers.difference(map(self._absolute, related))
+
+    def _followed(self, unit: CheckedUnit) -> list[UnitAddress]:
+        """Return the producers whose resources a unit reads, except those that it does not wait for."""
+        return [address for address in unit.rendered.followed if address in self._producers(unit)]
+
+    # Readers of Terraform states
+
+    def reads_changing_outputs(self, unit: CheckedUnit) -> bool:
+        """Return whether a producer may change the outputs of a state that a unit reads."""
+        for address, forecast in self._read_forecasts(unit).items():
+            is_state = forecast.has_state or address in unit.rendered.followed
+            if is_state and forecast.runs and not forecast.keeps_outputs:
+                return True
+        return False
+
+    def reads_replacement(self, unit: CheckedUnit) -> bool:
+        """Return whether a producer deletes, replaces or recreates a resource in a state that a unit reads."""
+        return any(each.has_state and each.replaces for each in self._read_forecasts(unit).values())
+
+    def outputs_runs(self, unit: CheckedUnit) -> dict[str, str | None]:
+        """Identify the states that a provisional plan reads, so that `--plan` can accept their new outputs."""
+        # Without an output, `try()` would apply a fallback that no one has seen.
+        if not is_terraform(unit.rendered) or self._reads_removal(unit):
+            return {}
+        runs = {}
+        for address, forecast in self._read_forecasts(unit).items():
+            if forecast.has_state:
+                runs[str(address)] = outputs_run(forecast.recorded.receipt) if forecast.recorded else None
+        return runs
+
+    def _reads_removal(self, unit: CheckedUnit) -> bool:
+        return any(each.has_state and each.removes_output for each in self._read_forecasts(unit).values())
+
+    def _keeps_outputs(self, unit: CheckedUnit, planned: Planned, decision: Decision) -> bool:
+        """Predict the result of `with_state_changes`, which needs the receipt of the finished execution."""
+        ledger = self._survey.ledger
+        observed = ledger.observed_of(unit.name)
+        if observed is None or observed.receipt is None:
+            return False
+        if not is_recorded_state(planned.same_outputs_as, decision, ledger.desired_of(unit.name), observed):
+            return False
+        receipts = (each.recorded.receipt for each in self._read_forecasts(unit).values() if each.recorded)
+        return new_replacement(observed.receipt, receipts) is None
+
+    def _read_forecasts(self, unit: CheckedUnit) -> dict[UnitAddress, Forecast]:
+        """Return the forecasts of the producers whose states a unit may read."""
+        read = read_producers(unit.rendered, self._environment)
+        return {address: self.of(unit, address) for address in read if address in self._producers(unit)}
+
+
+def _keeping(recorded: ProducerReceipt) -> Forecast:
+    return Forecast(recorded, recorded.receipt.execution_key, runs=False)
+
+
+def _changes_value(forecast: Forecast, reference: Reference) -> bool:
+    """Return whether a reference's expected value differs from that in the producer's last receipt."""
+    expected = forecast.value(reference)
+    if expected is None or forecast.recorded is None:
+        return True
+    value, _ = expected
+    try:
+        return bool(forecast.recorded.value(reference) != value)
+    except NylError:
+        return True  # The output is new.
