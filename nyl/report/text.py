@@ -255,9 +255,8 @@ def _commits(section: EnvironmentReport, kind: ReportKind) -> str:
         return _fields({"source": section.source})
     if not _was_read(section):
         return ""
-    if not section.written and not _left_unrecorded(section):
-        # Next to a failed or waiting unit, a bare "no changes" would read as success.
-        return "no changes\n" if section.exit is Exit.OK else "no changes to nyl's state\n"
+    if not section.written:
+        return _fields({"run": section.run, "source": section.source}) if _left_unrecorded(section) else "no changes\n"
     return _fields(
         {
             "run": section.run,

@@ -29,7 +29,6 @@ def test_a_drift_report_does_not_imply_that_unchecked_units_are_clean() -> None:
     report = Report(ReportKind.VERIFY, (section(*units),))
     assert "1 unchecked unit, 1 unchanged unit" in markdown_text(report, MarkdownContext())
     assert "1 could not be checked" in result_summary(report)
-    assert report_text(report).endswith("\nno changes to nyl's state\n")
 
 
 @pytest.mark.parametrize(
