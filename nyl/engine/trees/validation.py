@@ -4,6 +4,7 @@ from contextlib import closing
 from functools import partial
 from itertools import combinations
 
+from nyl.core.cache import Cache
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Problems
 from nyl.core.structs import replace
@@ -54,5 +55,10 @@ def _offline_session(workspace: Workspace, commit: str | None) -> RenderSession:
     options = RenderOptions(offline=True)
     carry_files = open_carry_files(workspace)
     if commit is None:
-        return worktree_session(workspace, options, carry_files)
-    return commit_session(workspace, commit, options, carry_files)
+        session = worktree_session(workspace, options, carry_files)
+    else:
+        session = commit_session(workspace, commit, options, carry_files)
+    # The workflows upload the cache after `validate`. Manifests can contain Secrets, and forks can read that cache.
+    if workspace.environ.get("GITHUB_ACTIONS") == "true":
+        return replace(session, cache=Cache(None))
+    return session

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.kubernetes.charts import below, chart_files
 from tests.support.kubernetes.project import RELEASE
 from tests.support.kubernetes.tools import helm
@@ -44,6 +46,16 @@ def test_publishing_a_change_makes_one_fetch_and_one_push(tmp_path: Path) -> Non
     world = with_releases(TreeWorld(tmp_path), 3)
     world.data("two").commit()
     assert recorded(world).round_trips() == ["fetch", "push"]
+
+
+@pytest.mark.parametrize(("environ", "is_cached"), [({}, True), ({"GITHUB_ACTIONS": "true"}, False)])
+def test_validate_caches_no_manifest_on_github(tmp_path: Path, environ: dict[str, str], is_cached: bool) -> None:
+    world = TreeWorld(tmp_path).data("{{ 'hunter' ~ 2 }}")
+    target = (world.project / "target.yaml").read_text().replace("prod", "other")
+    world.write("other.yaml", target + "  clusterRef: {name: prod}\n").commit()
+    world.nyl("validate", environ=environ, exits=1)
+    files = (path for path in (world.project / ".nyl").rglob("*") if path.is_file())
+    assert any(b"hunter2" in path.read_bytes() for path in files) is is_cached
 
 
 def counting_helm(world: TreeWorld) -> tuple[Path, dict[str, str]]:
