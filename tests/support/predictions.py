@@ -16,24 +16,39 @@ Prediction = Literal["unchanged", "work", "maybe", "stopped"]
 Kind = Literal[
     "unannounced-work",  # the unit ran or was torn down, although the plan omitted it or called it unchanged
     "lifted-stop",  # the unit ran, although the plan said that it would stop
-    "missing-work",  # the unit stayed current, although the plan announced its work without a condition
+    "missing-work",  # the unit stayed current or was omitted, although the plan announced unconditional work
     "unannounced-stop",  # the unit stopped for a reason that the plan did not give
+    "different-error",  # only the plan was refused, or it did not warn of the run's refusal
 ]
 
 PLANS = {"reconcile": ("plan", "--preview"), "teardown": ("plan", "--teardown")}
 SHARED_FLAGS = {"--all", "--worktree", "--local", "--reapply"}
 SHARED_OPTIONS = {"-e", "--environment", "-l", "--selector", "-g", "--group", "--unit", "--source", "--concurrency"}
 CAUSED_BY_OPTIONS = {"outside-plan", "unseen", "no-destroy", "teardown-not-allowed", "inputs-differ", "plan-differs"}
+ERRORS_OF_OPTIONS = {"NYL-APPROVAL-INVALID", "NYL-ENVIRONMENT-PAUSED"}
+CAUSED_BY_POLICIES = {"policy-denied", "policy-waiver"}
 CAUSED_BY_OTHERS = {"producer", "leaving-consumer", "run-stopped", "teardown-wait"}
 
 
 class Disagreement(NamedTuple):
-    """A unit, such as `dev/app`, with its rows in the plan and in the run."""
+    """A unit, such as `dev/app`, with its rows in the plan and in the run. An error has no unit."""
 
     kind: Kind
     unit: str
     planned: Json
     result: Json
+
+    @property
+    def is_known_limit(self) -> bool:
+        """Whether the unit stopped at a check that plans leave to the run."""
+        if self.kind != "unannounced-stop":
+            return False
+        cause = self.result["cause"]
+        if self.planned.get("mayRun"):
+            return cause in ("newer-commit", "attestation")
+        # A teardown that has started is not planned again, so policies have nothing to check.
+        is_unplanned_teardown = self.planned.get("action") == "teardown" and "resources" not in self.planned
+        return is_unplanned_teardown and cause in CAUSED_BY_POLICIES
 
 
 def plan_arguments(run: Sequence[str]) -> list[str]:
@@ -55,6 +70,13 @@ def rows(report: Json) -> dict[str, Json]:
 
 def disagreements(plan: Json, run: Json) -> list[Disagreement]:
     """Return the units for which the run did not do what the plan said."""
+    expected, errors = _refusal(plan), _refusal(run)
+    announced = {each["code"] for each in plan["diagnostics"]}
+    if errors and set(errors) <= announced | ERRORS_OF_OPTIONS:
+        return []
+    if errors or expected:
+        return [Disagreement("different-error", "", {"errors": expected}, {"errors": errors})]
+
     planned, results = rows(plan), rows(run)
     has_stopped = any(row["result"] in ("failed", "uncertain", "awaiting-approval") for row in results.values())
     claimed = {
@@ -63,11 +85,18 @@ def disagreements(plan: Json, run: Json) -> list[Disagreement]:
         if each["code"] == "NYL-RESOURCE-CLAIMED"
     }
     found = []
-    for unit, result in results.items():
-        row = planned.get(unit, {})
+    for unit in planned | results:
+        row, result = planned.get(unit, {}), results.get(unit, {})
         if kind := _compare(row, result, is_claimed=unit in claimed, has_stopped=has_stopped):
             found.append(Disagreement(kind, unit, row, result))
     return found
+
+
+def _refusal(report: Json) -> list[str]:
+    """Return the error codes of a command that did not get as far as its units."""
+    if rows(report):
+        return []
+    return sorted({each["code"] for each in report["diagnostics"] if each["severity"] == "error"})
 
 
 def _compare(row: Json, result: Json, *, is_claimed: bool, has_stopped: bool) -> Kind | None:
@@ -77,12 +106,15 @@ def _compare(row: Json, result: Json, *, is_claimed: bool, has_stopped: bool) ->
         return "unannounced-work"
     if has_started and prediction == "stopped":
         return "lifted-stop"
-    if result["result"] == "current" and prediction == "work":
+    if result.get("result") in ("current", None) and prediction == "work":
         return "missing-work"
     if has_started and cause in ("failed", "uncertain"):
         is_announced = is_claimed or "planError" in row
         return "unannounced-stop" if result.get("category") == "ownership" and not is_announced else None
-    is_excused = cause in CAUSED_BY_OPTIONS | CAUSED_BY_OTHERS or (cause == "in-use" and has_stopped)
+    if cause in CAUSED_BY_OPTIONS:
+        # An option such as `--plan` stops only units that have work, so the plan must have shown some.
+        return "unannounced-stop" if prediction == "unchanged" else None
+    is_excused = cause in CAUSED_BY_OTHERS or (cause == "in-use" and has_stopped)
     return "unannounced-stop" if cause and not (is_excused or _announces(row, cause)) else None
 
 
@@ -107,7 +139,7 @@ def _announces(row: Json, cause: str) -> bool:
         return True
     if cause == "held":
         return not row  # a teardown also lists the units that it removed earlier
-    if cause in ("policy-denied", "policy-waiver"):
+    if cause in CAUSED_BY_POLICIES:
         return any(each["result"] != "pass" for each in row.get("policies", ()))
     if cause in ("approval", "digest-required", "destructive", "repaired"):
         needs_approval = row.get("needsApproval") or row.get("action") == "await-approval"

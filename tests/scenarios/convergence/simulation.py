@@ -31,7 +31,7 @@ from tests.scenarios.convergence.model import (
     listed,
     teardown_of,
 )
-from tests.scenarios.convergence.system import ENVIRONMENTS, System, report, rows
+from tests.scenarios.convergence.system import ENVIRONMENTS, System, check_prediction, report, rows
 from tests.support.process.forks import KILLED, Forks
 
 _REASON = ("--reason", "Checked the resources")
@@ -247,9 +247,10 @@ class Simulation:
             return self._plans[environment, commit]
         clone = self.system.checkout(commit)
         result = self.system.nyl(clone, "plan", "-e", environment, "--preview", environment=environment, fault=fault)
+        plan = report(result)
         if not fault:
-            self._plans[environment, commit] = result.code, report(result)
-        return result.code, report(result)
+            self._plans[environment, commit] = result.code, plan
+        return result.code, plan
 
     def _reconcile(self, job: Job, fault: str = "", approved: dict[str, dict] | None = None) -> None:
         environment, name = self.environments[job.environment], job.environment
@@ -262,6 +263,7 @@ class Simulation:
         before, clone = self.system.resources(name), self.system.checkout(job.checkout)
         words = ("reconcile", "-e", name, "--allow-teardown", "--concurrency", "1", *options)
         result = self.system.nyl(clone, *words, environment=name, fault=fault)
+        is_predictable = not fault and self._has_valid_plan(job)
         self._plans.clear()
         effects = self.system.take_effects()
         hit = result.code == KILLED or (kind in ("fail", "outage-after") and any(each.unit == unit for each in effects))
@@ -277,8 +279,14 @@ class Simulation:
         interrupted = target if hit else ""
         run = Run(job.checkout, source, job.planned, seen, before, after, result.code, effects, fault, interrupted)
         environment.observe(run)
+        if is_predictable:
+            check_prediction(job.plan, report(result))
         if name == "dev" and run.code == 0 and source not in self.releases:
             self.releases.insert(0, source)
+
+    def _has_valid_plan(self, job: Job) -> bool:
+        """Whether the job's plan met no fault, and neither `main` nor the state has changed since."""
+        return any(plan is job.plan for _, plan in self._plans.values())
 
     def _review(self, job: Job, approved: dict[str, dict]) -> tuple[list[str | Path], frozenset[Change]]:
         """The options that identify the reviewers, and the changes that they saw."""

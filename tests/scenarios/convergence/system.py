@@ -10,8 +10,9 @@ from pathlib import Path
 
 from tests.scenarios.convergence import project
 from tests.scenarios.convergence.history import Address, Commit, Declarations
-from tests.scenarios.convergence.model import Effect, Resource, Resources
+from tests.scenarios.convergence.model import Effect, Resource, Resources, ViolationError
 from tests.support.environment import clean_environment
+from tests.support.predictions import disagreements
 from tests.support.process.forks import KILLED, NO_FAULTS, Faults, Forks
 from tests.support.process.processes import Invocation, run_git
 from tests.support.worlds.repositories import new_bare_repository, new_repository
@@ -168,6 +169,13 @@ def report(result: Invocation) -> dict:
 def rows(document: dict, environment: str) -> dict[str, dict]:
     """The units of a report, by name."""
     return document.get("environments", {}).get(environment, {}).get("units", {})
+
+
+def check_prediction(plan: dict, run: dict) -> None:
+    """Raise ViolationError unless a run did what its plan said. Both must start from the same commit and state."""
+    for each in disagreements(plan, run):
+        if not each.is_known_limit:
+            raise ViolationError(each.kind, f"{each.unit}\n    plan: {each.planned}\n    run: {each.result}")
 
 
 def summary(result: Invocation) -> str:

@@ -1,5 +1,7 @@
 """Shrunk sequences that once broke an invariant. To add one, paste the `Sequence` that `scripts/soak` printed."""
 
+from unittest.mock import patch
+
 import pytest
 
 from tests.scenarios.convergence.failures import replay
@@ -16,6 +18,7 @@ from tests.scenarios.convergence.steps import (
     Revisit,
     Sequence,
 )
+from tests.scenarios.convergence.system import check_prediction
 
 EXAMPLES = {
     # Is this commit still wanted?
@@ -102,5 +105,7 @@ EXAMPLES = {
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_sequence_keeps_every_invariant(simulator: Simulator, name: str) -> None:
-    failure = replay(simulator, EXAMPLES[name])
+    with patch("tests.scenarios.convergence.simulation.check_prediction", wraps=check_prediction) as check:
+        failure = replay(simulator, EXAMPLES[name])
     assert failure is None, str(failure)
+    assert check.called, "no run was compared with its plan"

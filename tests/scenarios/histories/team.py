@@ -3,6 +3,7 @@
 from functools import reduce
 
 from tests.scenarios.convergence.model import ViolationError
+from tests.scenarios.convergence.system import check_prediction
 from tests.scenarios.histories.changes import BASE, CHANGES, Change, Source, edit, remove
 from tests.scenarios.histories.enumeration import History
 from tests.scenarios.histories.model import Model
@@ -66,7 +67,10 @@ class Team:
         plan = self.system.nyl("plan", "-e", "dev", "--preview")
         if plan.mentions("--allow-dependents"):
             raise ViolationError("blocked", "the plan of a routine change asks for --allow-dependents")
-        return self._reconcile("--plan", self.system.save(plan))
+        outcome = self._reconcile("--plan", self.system.save(plan))
+        if not self.system.release:  # A release's false plan must not make `--against` skip the history.
+            check_prediction(plan.report, outcome.report)
+        return outcome
 
     # The follow-up
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.scenarios.convergence.system import check_prediction
 from tests.scenarios.histories.changes import BASE, CHANGES, STYLES
 from tests.scenarios.histories.system import Outcome, System
 from tests.support import tools
@@ -24,8 +25,10 @@ def merge_pull_request(system: System) -> Outcome:
 
 
 def deploy(system: System, **fault: str) -> Outcome:
-    plan = system.save(system.nyl(*PLAN))
-    return system.nyl("reconcile", "-e", "dev", "--allow-teardown", "--plan", plan, **fault)
+    plan = system.nyl(*PLAN)
+    outcome = system.nyl("reconcile", "-e", "dev", "--allow-teardown", "--plan", system.save(plan), **fault)
+    check_prediction(plan.report, outcome.report)
+    return outcome
 
 
 @pytest.mark.long
