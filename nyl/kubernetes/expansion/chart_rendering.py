@@ -430,7 +430,8 @@ def _unstable(call: ChartCall, templates: Iterable[str]) -> NylError:
         f"{call.location}: {call.title}: the chart {call.reference} renders differently each time in "
         f"{', '.join(templates)}, because it uses random values, generated certificates or the current time.",
         "leave out a generated Secret entirely, with a value such as `existingSecret` or with `$patch: delete` in "
-        f"`spec.patches`, and give other objects fixed values; {KEEP_LIVE_SECRET}",
+        "`spec.patches`; in other objects, patch the varying field, such as a checksum annotation, to a fixed value; "
+        f"{KEEP_LIVE_SECRET}",
         location=call.location,
     )
 

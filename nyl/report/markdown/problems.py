@@ -93,8 +93,8 @@ def warning_block(diagnostics: Iterable[Diagnostic], related: Iterable[Diagnosti
     warnings = [warning for warning in merged if warning.code not in _SHOWN_SEPARATELY]
     if not warnings:
         return None
-    # Failed units are displayed as errors, and come first.
-    warnings.sort(key=lambda warning: displayed_severity(warning) is not Severity.ERROR)
+    # Failed units are displayed as errors, and come first. Then come the other problems that need action.
+    warnings.sort(key=lambda each: (displayed_severity(each) is not Severity.ERROR, each.code not in _FAILURES))
     counts = Counter(map(displayed_severity, warnings))
     title = " and ".join(counted(count, severity.value) for severity, count in counts.items())
     # A failed attestation can be an error, and its cause is then still among the warnings.

@@ -59,6 +59,12 @@ def test_moved_objects_need_no_click_however_long_the_file_list_is() -> None:
         assert "may delete the volume" in without_a_click(markdown_text(report, MarkdownContext()))
 
 
+def test_moved_objects_precede_routine_warnings() -> None:
+    warnings = (warning(Code.TREE_SECRET, "unencrypted"), warning(Code.OBJECT_MOVED, "may delete the volume"))
+    text = markdown_text(replace(updated(removed=["a"]), diagnostics=warnings), MarkdownContext())
+    assert text.index("may delete the volume") < text.index("unencrypted")
+
+
 def test_the_command_repeats_a_comparison_of_sources() -> None:
     text = comment({"a": (None, "line: 1\n" * 9_000)}, against="source", base="abc")
     assert "run `nyl diff-tree --target dev --against source --source-ref abc`." in text
