@@ -1,6 +1,6 @@
 """Measure nyl and its baselines in the same run, and exit with 1 if a goal is missed.
 
-Without --only, this runs the groups of docs/project/performance.md and prints that page's tables last.
+Without --only, this runs the groups of docs/project/performance.md and prints that page's figures last.
 
 No workload measures renames without `movedFrom`, approvals, scanning a checkout without inotify, or updating the list
 of Terraform state owners. Their cost per unit grows with the project.

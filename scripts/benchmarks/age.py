@@ -2,6 +2,9 @@
 
 The project promotes from dev through staging to prod. Its migration is `forwardOnly` and ran only on the first day.
 Each week, a change fails the smoke test, its fix is promoted, and then a commit that reruns no unit is promoted.
+
+After one warm-up promotion, each job runs in a new shallow or blobless clone. The figures exclude the clone itself.
+Such short jobs need about seven rounds for a stable median.
 """
 
 import json

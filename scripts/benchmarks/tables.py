@@ -1,4 +1,4 @@
-"""Format results as text with their goals, and as the Markdown tables of the Performance page."""
+"""Format results as text with their goals, and as Markdown tables for the Performance page."""
 
 import math
 from collections.abc import Iterable, Sequence
