@@ -140,3 +140,39 @@ def test_reapply_needs_no_earlier_stage_during_a_pause(world, github):
     world.commit()
     assert not reapply(github)
     assert "dev has not deployed this commit" in github.log
+
+
+def test_a_reapply_that_a_hotfix_overtakes_advises_another_reapply(world, github):
+    start_promoted(world)
+    github.reviewed = ("staging",)
+    github.at_gate = lambda name: name == "staging" and deploy_hotfix(world)
+    reapply(github)
+    assert "`operation: reapply`" in summary(github)
+    assert "nyl-promote" not in summary(github)
+
+
+def test_the_advice_for_drift_warns_until_the_hotfix_is_merged(world):
+    drifting = {"verify": ["sh", "-c", "exit 2"], "idempotent": True}
+    release(world.environment(protectedRefs=REFS), "v1").unit("db", **drifting)
+    world.initialise().reconcile()
+    caution = f"replaces commit {deploy_hotfix(world, 'dev')[:12]}"
+    for words in (["verify"], ["status"]):
+        assert caution in str(world.report(*words, "-e", "dev", exits=None).diagnostics)
+    world.git("merge", "hotfix")
+    world.git("push", "origin", "main")
+    assert caution not in str(world.report("verify", "-e", "dev", exits=None).diagnostics)
+
+
+def test_a_run_of_another_unit_leaves_the_warning_to_the_next_plan(world):
+    release(world.environment(protectedRefs=REFS), "v1").unit("db", script="true", idempotent=True)
+    world.initialise().reconcile()
+    hotfix = deploy_hotfix(world, "dev")
+    world.unit("db", script="echo changed", idempotent=True).commit()
+    for words in (["plan"], ["reconcile", "--reason", "Test"]):
+        assert REMOVAL not in str(world.report(*words, "-e", "dev", "--unit", "db", "--reapply").diagnostics)
+    plan = world.report("plan", "-e", "dev")
+    assert REMOVAL in str(plan.diagnostics)
+    assert hotfix[:12] in str(plan.diagnostics)
+    assert "replaces" in plan.environment("dev")
+    world.reconcile()
+    assert "replaces" not in world.report("plan", "-e", "dev").environment("dev")

@@ -26,7 +26,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.engine.removal.teardown_warnings import rename_warnings, waiting_warnings, with_rename_fixes
 from nyl.engine.resolution.dead_runs import importable_runs, interrupted_commit
-from nyl.engine.resolution.positions import read_position
+from nyl.engine.resolution.positions import advised_repair, read_position
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.attestations import environment_attestation_reports
 from nyl.engine.rules.conditions import failed_attestations
@@ -145,10 +145,9 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     units = tuple(_with_assumption(unit) if unit.unit in assumed else unit for unit in report.units)
     if revision is None:
         with suppress(NylError):  # The comparison may fetch history, and a warning must not fail the command.
-            notices += tuple(survey.secret_warnings())
+            notices += tuple(survey.secret_warnings(is_status=True))
     report = replace(report, units=units, diagnostics=(*notices, *report.diagnostics))
-    if override is not None:
-        report = _with_override(survey, report, override)
+    report = _with_override(invocation.workspace, survey, report, override)
     # The commands of a rollback would not apply to a past state.
     if revision is not None:
         return report
@@ -163,15 +162,17 @@ def _section(invocation: Invocation, name: str, revision: str | None) -> Environ
     )
 
 
-def _with_override(survey: Survey, report: EnvironmentReport, override: SourceOverride) -> EnvironmentReport:
+def _with_override(
+    workspace: Workspace, survey: Survey, report: EnvironmentReport, override: SourceOverride | None
+) -> EnvironmentReport:
     """Keep the repairs from undoing a rollback or a hotfix."""
-    if override.pause is not None:
+    if override is not None and override.pause is not None:
         return _with_pause(survey, report, override, override.pause)
     environment = survey.prepared.environment
     diagnostics = []
     for problem in report.diagnostics:
         if problem.code in (Code.UNIT_DRIFTED, Code.SECRET_ROTATED):
-            diagnostics.append(keeping_version(problem, environment, override, survey.snapshot.desired))
+            diagnostics.append(advised_repair(problem, workspace, environment, survey.snapshot, override))
         else:
             diagnostics.append(problem)
     return replace(report, diagnostics=tuple(diagnostics), hotfix=kept_hotfix(environment, override))

@@ -18,6 +18,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.secrets_files import SecretsFile, recorded_keys
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.resolution.positions import advised_repair
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.deployment import failed_executions
@@ -27,7 +28,7 @@ from nyl.engine.rules.next_steps import RunOptions, with_run_options
 from nyl.engine.rules.rotations import OldSecret, Response, obstacles, withheld_keys
 from nyl.project.resources import EnvironmentSource
 from nyl.project.units import IMAGE_KIND, is_forward_only
-from nyl.state.model.documents import Condition, ConditionState, ObservedUnit, Receipt
+from nyl.state.model.documents import Condition, ConditionState, LifecycleState, ObservedUnit, Receipt
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
@@ -66,7 +67,12 @@ class Rotations:
         return warnings
 
     def plan_warnings(
-        self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str] = ()
+        self,
+        resolutions: Mapping[str, Resolution],
+        ledger: Ledger,
+        reapplied: Collection[str] = (),
+        *,
+        is_status: bool = False,
     ) -> list[Diagnostic]:
         """Return a plan's warnings. A plan deploys nothing, so an outdated file does not stop it."""
         try:
@@ -76,7 +82,7 @@ class Rotations:
                 raise
             # The rotation warning would advise deploying the outdated values.
             return [replace(error.diagnostic, severity=Severity.WARNING)]
-        return [*about_file, *self.warnings(resolutions, ledger, reapplied)]
+        return [*about_file, *self.warnings(resolutions, ledger, reapplied, is_status=is_status)]
 
     def redeployed_keys(self, unit: str, observed: ObservedUnit | None) -> tuple[str, ...]:
         """Return the rotated secrets for which `secrets.redeploy` runs a unit again."""
@@ -92,7 +98,12 @@ class Rotations:
         return replace(receipt, secret_versions=versions, reported_rotations=current.versions(pending))
 
     def warnings(
-        self, resolutions: Mapping[str, Resolution], ledger: Ledger, reapplied: Collection[str] = ()
+        self,
+        resolutions: Mapping[str, Resolution],
+        ledger: Ledger,
+        reapplied: Collection[str] = (),
+        *,
+        is_status: bool = False,
     ) -> tuple[Diagnostic, ...]:
         """Return a warning about the units that keep an old value, and one about a rotation that no merge deploys."""
         prepared = self._prepared
@@ -101,11 +112,16 @@ class Rotations:
         redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
         running = {each.unit for each in redeployed}
         failures = _failures(resolutions, ledger)
+        state = self._snapshot
+        version = kept_version(prepared.environment, state.override)
+        # Any other plan or run replaces a rollback or a hotfix.
+        keeps_version = version is not None and version.is_complete and (is_status or self._proposed is not None)
+        may_stay = _stays_in_kept_version if keeps_version else _may_stay
         kept = [
             each
             for each in old
             if each.unit not in running
-            and self._keeps_receipt(prepared.units[each.unit], resolutions[each.unit], ledger)
+            and may_stay(prepared.units[each.unit], resolutions[each.unit], ledger)
             and self._is_worth_naming(each, failures)
         ]
         warnings = []
@@ -113,28 +129,20 @@ class Rotations:
             affected = self._affected({each.key for each in kept}, failures)
             can_redeploy = any(map(self._can_redeploy, kept))
             warnings.append(self._pending(kept).reapply_warning(affected, can_redeploy=can_redeploy))
-        if redeployed and self._proposed and prepared.environment.source.promotion_path:
+        is_promoted_proposal = bool(self._proposed and prepared.environment.source.promotion_path)
+        if redeployed and is_promoted_proposal:
             warnings.append(self._pending(redeployed).promoted_warning())
-        if self._keeps_version:
-            state = self._snapshot
+        if keeps_version:
             return tuple(
                 keeping_version(each, prepared.environment, state.override, state.desired) for each in warnings
             )
+        if is_promoted_proposal and state.pause is None:
+            warnings = [
+                advised_repair(each, self._workspace, prepared.environment, state, state.override) for each in warnings
+            ]
         source = prepared.source
         options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
         return with_run_options(warnings, prepared.name, options)
-
-    @cached_property
-    def _keeps_version(self) -> bool:
-        """Whether a proposed rotation must keep a rollback or a hotfix. Any other plan or run replaces that version."""
-        kept = kept_version(self._prepared.environment, self._snapshot.override)
-        return self._proposed is not None and kept is not None and kept.is_complete
-
-    def _keeps_receipt(self, unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
-        # A unit with a hotfix differs from the source, but the merge does not run it.
-        if self._keeps_version and not is_forward_only(unit.rendered.spec):
-            return True
-        return _may_stay(unit, resolution, ledger)
 
     def _old_secrets(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:
         """Yield the versions in a unit's receipt that the file has replaced."""
@@ -235,6 +243,14 @@ def _proposed_commit(invocation: Invocation, prepared: PreparedEnvironment) -> s
         return prepared.source.commit
     workspace = invocation.workspace
     return workspace.updated_merge or (workspace.head if invocation.base_branch else None)
+
+
+def _stays_in_kept_version(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
+    """Return whether --reapply would repeat a unit from the rollback or hotfix, even if it differs from the source."""
+    recorded = ledger.snapshot.desired.get(unit.name)
+    if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:
+        return False
+    return not is_forward_only(unit.rendered.spec) or _may_stay(unit, resolution, ledger)
 
 
 def _may_stay(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:

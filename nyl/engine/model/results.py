@@ -525,7 +525,7 @@ class EnvironmentReport(Struct, frozen=True):
     pause: "Pause | None" = None
     """Set if a rollback has paused the environment's automatic deployments."""
     replaces: str | None = None
-    """plan --source: the commit that is deployed now."""
+    """plan --source, or a plan after a run with --source: the commit that is deployed now."""
     awaits_promotion: bool = False
     """plan: `source` is a pull request, which only a promotion would deploy here."""
     has_source_override: bool = False

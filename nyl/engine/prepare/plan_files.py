@@ -29,11 +29,12 @@ class _Diagnostic(Struct, frozen=True):
 class _Section(Struct, frozen=True):
     units: Mapping[str, ReviewedUnit]
     project: str | None = None
+    replaces: str | None = None
     diagnostics: tuple[_Diagnostic, ...] = ()
 
-    @property
-    def removes_hotfix(self) -> bool:
-        return any(each.code == Code.SOURCE_OVERRIDE_ENDED.value for each in self.diagnostics)
+    def plan(self, digest: str) -> ReviewedPlan:
+        removes_hotfix = any(each.code == Code.SOURCE_OVERRIDE_ENDED.value for each in self.diagnostics)
+        return ReviewedPlan(digest, self.units, removes_hotfix, self.replaces)
 
 
 class _Document(Struct, frozen=True, rename="camel"):
@@ -65,7 +66,7 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
             raise invalid(f"has no usable plan for {name}: planning failed, or used --teardown or an older nyl")
         if sections[name].project != project:
             raise invalid("belongs to another project")
-    return {name: ReviewedPlan(digest, sections[name].units, sections[name].removes_hotfix) for name in names}
+    return {name: sections[name].plan(digest) for name in names}
 
 
 def read_report_file(file: Path) -> tuple[bytes, str]:

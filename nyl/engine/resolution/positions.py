@@ -1,13 +1,19 @@
-"""Read an environment's deployed commit and pause, and the ancestry that `engine/rules/pauses.py` needs."""
+"""Read an environment's deployed commit and pause, and the ancestry that pauses and repairs depend on."""
+
+from contextlib import suppress
+from functools import partial
 
 from msgspec import Struct
 
+from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.resolution.dead_runs import interrupted_reconciles
+from nyl.engine.rules.kept_versions import keeping_version, with_override_caution
 from nyl.engine.rules.pauses import Move, SourcePosition, override_after
 from nyl.git.history import is_known_ancestor, precedes
 from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.documents import SourceOverride
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -61,3 +67,28 @@ def read_position(workspace: Workspace, environment: Environment, snapshot: Stat
         )
         position = SourcePosition(move.commit, override_after(position, move, ancestry))
     return position
+
+
+def advised_repair(
+    repair: Diagnostic,
+    workspace: Workspace,
+    environment: Environment,
+    snapshot: StateSnapshot,
+    override: SourceOverride | None,
+) -> Diagnostic:
+    """Make a fix keep the deployed rollback or hotfix, or else warn that it replaces the hotfix."""
+    if override is None and snapshot.chosen_commit is not None:
+        override = SourceOverride(snapshot.chosen_commit, partial=True)
+    repair = keeping_version(repair, environment, override, snapshot.desired)
+    is_in_source = partial(_is_in_source, SourceAncestry(workspace, environment.source), snapshot)
+    return with_override_caution(repair, environment, override, snapshot.desired, is_in_source)
+
+
+def _is_in_source(ancestry: SourceAncestry, snapshot: StateSnapshot, commit: str) -> bool:
+    promotion = snapshot.promotions.get(ancestry.source.promotion_path or "")
+    pinned = promotion.source_commit if promotion else ancestry.source.commit
+    with suppress(NylError):  # A failed fetch must not hide the report.
+        if pinned is None:
+            return ancestry.is_merged(commit)
+        return commit == pinned or ancestry.is_older(commit, pinned)
+    return False

@@ -16,7 +16,7 @@ from nyl.core.structs import replace
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import Pause, SourceOverride
 
-IS_PAUSED = Phrase("Up-to-date generated workflows will not deploy it. `nyl reconcile` still will.")
+IS_PAUSED = Phrase("Current generated workflows will not deploy it. `nyl reconcile` still will.")
 """A job's report replaces this sentence if the repository's workflows ignore a pause."""
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
 """A job's report replaces this advice if the repository has no workflow for approvals."""
@@ -174,10 +174,14 @@ def resume_step(environment: Environment, *, is_plan: bool = False) -> str:
 
 def deferred(problem: Diagnostic, environment: str) -> Diagnostic:
     """Replace a fix that would deploy a paused environment's source."""
+    return replace(problem, fix=AFTER_PAUSE) if source_deployments(problem, environment) else problem
+
+
+def source_deployments(problem: Diagnostic, environment: str) -> list[CommandLine]:
+    """Return the commands in a fix that deploy an environment's source."""
     lines = (part for part in parts_of(problem.fix) if isinstance(part, CommandLine))
     reconciles = (line for line in lines if line.name == "reconcile" and line.environment == environment)
-    deploys = any(not line.has("source") for line in reconciles)
-    return replace(problem, fix=AFTER_PAUSE) if deploys else problem
+    return [line for line in reconciles if not line.has("source")]
 
 
 def _is_partial(before: SourcePosition, move: Move) -> bool | None:

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from nyl.core.canonical import digest
-from nyl.core.sentences import Phrase, Sentence, command, phrased
+from nyl.core.sentences import REASON, Phrase, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
@@ -59,6 +59,8 @@ class ReviewedPlan(Struct, frozen=True):
     units: Mapping[str, ReviewedUnit]
     removes_hotfix: bool = False
     """Whether the plan warned with NYL-SOURCE-OVERRIDE-ENDED."""
+    replaces: str | None = None
+    """The commit that was deployed at the time. The plans of 0.7.0 have it only with --source."""
 
 
 class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
@@ -217,11 +219,16 @@ def incarnation_digest(document: DesiredUnit) -> str:
     return digest([document.unit.uid, document.execution_key])
 
 
-def new_plan_fix(environment: str) -> str:
-    """Return the fix for a unit that --plan stopped."""
-    plan = replace(command("plan", environment, preview=True), argument="-o json")
-    fix = Sentence("review a new plan from ", plan, " and pass it to --plan")
-    return Sentence(Phrase(fix, in_workflow=Sentence("run ", command("reconcile", environment), " to plan again")))
+def new_plan_fix(environment: str, reapplied: str | None = None) -> str:
+    """Return the fix for a unit that --plan stopped. `reapplied` is its name, if --reapply selected it."""
+    plan = command("plan", environment, preview=True)
+    run = command("reconcile", environment)
+    if reapplied:
+        # A plain deployment would not repeat the unit, and would remove a hotfix.
+        plan = command("plan", environment, unit=reapplied, reapply=True)
+        run = run.with_options(unit=reapplied, reapply=True, reason=REASON)
+    fix = Sentence("review a new plan from ", replace(plan, argument="-o json"), " and pass it to --plan")
+    return Sentence(Phrase(fix, in_workflow=Sentence("run ", run, " to plan again")))
 
 
 def _refuse(why: str) -> ReviewDecision:

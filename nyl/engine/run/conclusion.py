@@ -35,6 +35,7 @@ from nyl.engine.execution.unit_reports import (
     why_not_started,
 )
 from nyl.engine.model.results import EnvironmentReport, Leaving, Result, UnitReport
+from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.promotions import applied_sequence, restores_promoted_commit
 from nyl.engine.removal.leaving import find_leaving, leaving_warning, recorded_before
@@ -57,6 +58,7 @@ from nyl.engine.rules.ledger import Ledger, consumed_refs, with_renames, written
 from nyl.engine.rules.lifecycle import Kind, mark_active
 from nyl.engine.rules.next_steps import RunOptions, redeploy_command, with_run_options
 from nyl.engine.rules.pauses import pause_warning, resume_step, resumed_warning, source_step
+from nyl.engine.rules.reviewed_plan import new_plan_fix
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.blocked_readers import blocked_reader_warnings
 from nyl.engine.run.pauses import PauseChange, is_deployed
@@ -313,7 +315,15 @@ class Conclusion(Struct, frozen=True, dict=True):
     def _condition_warnings(self, rows: Sequence[UnitReport]) -> list[Diagnostic]:
         restored = [row.unit for row in rows if self.deletions.overrides_declaration(row.unit)]
         warnings = condition_warnings(self.facts.environment, rows, restored, self.prepared.declared_source)
-        return [self._with_rollback_fix(warning) for warning in warnings]
+        return [self._with_rollback_fix(self._with_reapply_fix(warning, rows)) for warning in warnings]
+
+    def _with_reapply_fix(self, warning: Diagnostic, rows: Sequence[UnitReport]) -> Diagnostic:
+        if not self.reapplies or warning.code is not Code.APPROVAL_MISSING:
+            return warning
+        stop = next((row.stop for row in rows if row.unit == warning.unit), None)
+        if stop is None or stop.cause is not Cause.OUTSIDE_PLAN or stop.lifted_by is not None:
+            return warning
+        return replace(warning, fix=new_plan_fix(self.facts.environment, warning.unit))
 
     def _with_rollback_fix(self, warning: Diagnostic) -> Diagnostic:
         if warning.unit is None or warning.unit not in self.failed_rollbacks:
@@ -466,8 +476,19 @@ class Conclusion(Struct, frozen=True, dict=True):
             undeployed_units=undeployed,
             former_units=self._former_units,
             override=self.pausing.override,
+            remaining_hotfix=self._remaining_hotfix(),
         )
         return self._with_settled(record, now)
+
+    def _remaining_hotfix(self) -> str | None:
+        """Remember a hotfix that --unit leaves deployed, so that the run which removes it still warns."""
+        snapshot = self.ledger.snapshot
+        stored = snapshot.environment_record
+        if self.only is None or stored is None or snapshot.chosen_commit is None:
+            return None
+        if all(map(self._is_deployed, self.prepared.units)):
+            return None
+        return stored.remaining_hotfix if snapshot.chosen_commit == self.facts.source_commit else snapshot.chosen_commit
 
     def _with_settled(self, record: EnvironmentRecord, now: Instant) -> EnvironmentRecord:
         if not self._settles:

@@ -15,6 +15,7 @@ from nyl.engine.resolution.positions import SourceAncestry, read_position
 from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules import pauses as rules
 from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.kept_versions import keeping_step
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.state.model.documents import ObservedUnit, Pause, SourceOverride
 
@@ -65,6 +66,24 @@ class PauseChange(Struct, frozen=True):
         ):
             raise rules.paused_error(prepared.environment, pause)
 
+    def check_hotfix(
+        self, prepared: PreparedEnvironment, recorded: str, warnings: Iterable[Diagnostic], plan: ReviewedPlan
+    ) -> None:
+        """Raise NYL-SOURCE-SUPERSEDED if the `recorded` commit is a hotfix whose removal the plan did not show."""
+        if not any(each.code is Code.SOURCE_OVERRIDE_ENDED for each in warnings):
+            return
+        # The two commits differ after an interrupted run, which may precede or follow the plan.
+        if plan.removes_hotfix and plan.replaces in (None, recorded, self.before.commit):
+            return
+        raise NylError(
+            Code.SOURCE_SUPERSEDED,
+            f"No unit was deployed, because the plan did not show that it removes the hotfix {recorded[:12]} from "
+            f"{prepared.name}.",
+            f"to keep the hotfix, {keeping_step(prepared.environment)}; "
+            "to remove it, choose `Re-run all jobs` and review the new plan",
+            environment=prepared.name,
+        )
+
     def plan_warnings(self, prepared: PreparedEnvironment) -> tuple[Diagnostic, ...]:
         """Return the alert for a plan of a rollback or of a paused environment."""
         pause = self.before.pause
@@ -76,7 +95,9 @@ class PauseChange(Struct, frozen=True):
             fix = f"this plan keeps the pause; to end it, first {rules.source_step(prepared.environment.source)}"
         elif not self.has_work:
             fix = "this commit changes no unit, so deploying it ends the pause"
-        elif prepared.source.override or prepared.source.promotion:
+        elif prepared.source.promotion:
+            fix = "a merge keeps the pause; deploying the planned commit ends it, so check that this commit has a fix"
+        elif prepared.source.override:
             fix = "applying this plan ends the pause, so check that its commit has a fix"
         else:
             fix = rules.resume_step(prepared.environment, is_plan=True)
@@ -117,21 +138,6 @@ def pause_change(
         # A worktree snapshot is compared by its base, but recorded as itself.
         override = replace(override, source_commit=source.commit)
     return PauseChange(before, override, has_work=bool(work))
-
-
-def check_hotfix(warnings: Iterable[Diagnostic], plan: ReviewedPlan | None, limits: JobLimits) -> None:
-    """Raise NYL-SOURCE-SUPERSEDED if a job would remove a hotfix that was deployed while it waited for its reviewer."""
-    if not limits.obeys_pause or plan is None or plan.removes_hotfix:
-        return
-    for warning in warnings:
-        if warning.code is Code.SOURCE_OVERRIDE_ENDED:
-            raise NylError(
-                Code.SOURCE_SUPERSEDED,
-                "This run made no changes, because its plan did not show that it removes a hotfix from "
-                f"{warning.environment}.",
-                "merge the hotfix; to remove it instead, choose `Re-run all jobs` and review the new plan",
-                environment=warning.environment,
-            )
 
 
 def is_deployed(resolution: Resolution, observed: ObservedUnit | None) -> bool:

@@ -85,11 +85,11 @@ class Survey(Struct, frozen=True):
             return ()
         return self.rotations.redeployed_keys(unit, self.ledger.observed_of(unit))
 
-    def secret_warnings(self, reapplied: Collection[str] = ()) -> list[Diagnostic]:
+    def secret_warnings(self, reapplied: Collection[str] = (), *, is_status: bool = False) -> list[Diagnostic]:
         """Return the warnings about the SOPS file and its rotations. They need no key, but may need a fetch."""
         if self.rotations is None:
             return []
-        return self.rotations.plan_warnings(self.resolutions, self.ledger, reapplied)
+        return self.rotations.plan_warnings(self.resolutions, self.ledger, reapplied, is_status=is_status)
 
     def errors(self, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
         """Return the resolution errors, limited to `only` if given, and the scripts that a rollback skips."""
@@ -218,7 +218,7 @@ def survey_environment(
         slots = None
         if evaluates_fingerprints:
             slots = stack.enter_context(invocation.open_slots())
-        start = start_survey(invocation, prepared, snapshot, slots, planning=planning)
+        start = start_survey(invocation, prepared, snapshot, slots, planning=planning, only=only)
         return finish_survey(invocation, start, preceding, only)
 
 
@@ -229,6 +229,7 @@ def start_survey(
     slots: SlotPool | None,
     *,
     planning: bool,
+    only: frozenset[str] | None = None,
 ) -> SurveyStart:
     """Do the part of `survey_environment` that must precede running any of the project's programs."""
     store = invocation.states.store(prepared.environment)
@@ -238,7 +239,7 @@ def start_survey(
     warnings: tuple[Diagnostic, ...] = ()
     if planning:
         # A plan must not promise a run that would stop because a newer commit is deployed.
-        warnings = check_source(invocation.workspace, prepared, store, snapshot)
+        warnings = check_source(invocation.workspace, prepared, store, snapshot, only)
     own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     return SurveyStart(snapshot, own, slots, planning, warnings)
 

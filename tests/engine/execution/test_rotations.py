@@ -101,9 +101,9 @@ class Run:
         invocation = SimpleNamespace(workspace=workspace, base_branch=base_branch)
         self.rotations = Rotations(invocation, self._prepared, self._state)
 
-    def plan(self, status=DecisionStatus.CURRENT, **resolution):
+    def plan(self, status=DecisionStatus.CURRENT, *, is_status=False, **resolution):
         resolutions = dict.fromkeys(self._prepared.units, Resolution(Decision(status), **resolution))
-        return self.rotations.plan_warnings(resolutions, Estate(state=self._state).ledger())
+        return self.rotations.plan_warnings(resolutions, Estate(state=self._state).ledger(), is_status=is_status)
 
     def redeployed(self):
         observed = self._state.observed
@@ -383,6 +383,13 @@ def test_a_proposed_rotation_keeps_the_deployed_version(commits, checkout, overr
     source = Source(commits["old"])
     run = Run(workspace, ran_with(OLD), source=source, base_branch="main", follows=PROMOTED, override=override)
     assert nyl_commands(run.plan(DecisionStatus.READY, key="changed")) == [f"nyl reconcile -e dev{options}"]
+
+
+@pytest.mark.parametrize("override", [HOTFIX, SourceOverride("v1", pause=PAUSE)])
+def test_status_lists_a_unit_whose_kept_version_differs_from_the_source(checkout, override):
+    run = Run(checkout("new"), ran_with(OLD), follows=PROMOTED, override=override)
+    (warning,) = run.plan(DecisionStatus.READY, key="changed", is_status=True)
+    assert f"--unit db --reapply --reason rotation --source {override.source_commit}" in warning.fix
 
 
 def test_a_run_that_replaces_a_hotfix_does_not_advise_returning_to_it(checkout):

@@ -8,7 +8,7 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, command
-from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix, kept_version
+from nyl.engine.rules.kept_versions import keeping_version, kept_hotfix, kept_version, with_override_caution
 from nyl.engine.rules.pauses import (
     AFTER_PAUSE,
     Move,
@@ -178,3 +178,23 @@ def test_the_fix_changes_the_source_of_the_environment(source, verb):
 def test_the_repair_of_one_unit_keeps_the_restored_commit_but_outdates_approvals():
     pause = pause_after("v3 v2:source:unit v1:source:unit")
     assert (pause.restored_commit, pause.run) == ("v2", "2")
+
+
+@pytest.mark.parametrize(
+    ("environment", "commit", "partial", "options", "advice"),
+    [
+        (FOLLOWING, "hotfix", False, {}, "so merge it first"),
+        (PROMOTED, "hotfix", True, {}, "so merge and promote it first"),
+        (PROMOTED, "hotfix", None, {}, "keep it with `nyl reconcile -e dev --source hotfix`"),
+        (FOLLOWING, "hotfix", False, {"unit": "web", "reapply": True}, "replaces commit hotfix"),
+        (FOLLOWING, "hotfix", False, {"unit": "db", "reapply": True}, None),
+        (PROMOTED, "hotfix", False, {"source": "hotfix"}, None),
+        (FOLLOWING, "v2", False, {}, None),
+    ],
+)
+def test_a_repair_warns_if_it_replaces_a_hotfix(environment, commit, partial, options, advice):
+    repair = Diagnostic(Code.UNIT_DRIFTED, "", Sentence(command("reconcile", "dev", **options)))
+    recorded = {"web": SimpleNamespace(source_commit=commit), "db": SimpleNamespace(source_commit="v1")}
+    override = SourceOverride(commit, partial=partial)
+    fix = with_override_caution(repair, environment, override, recorded, Ancestry().is_merged).fix
+    assert advice in fix if advice else fix == repair.fix

@@ -14,7 +14,7 @@ from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.pauses import SourcePosition
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
-from nyl.engine.run.pauses import PauseChange, check_hotfix, is_deployed, pause_change
+from nyl.engine.run.pauses import PauseChange, is_deployed, pause_change
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import EnvironmentRecord, Pause, SourceOverride
 from tests.engine.builders import (
@@ -32,6 +32,7 @@ from tests.engine.builders import (
     snapshot,
     unit,
 )
+from tests.engine.promotion.records import promoted
 
 PAUSE = Pause(EARLIER, "operator", NOW, removed_commit="v2", restored_commit="v1")
 ROLLBACK = SourceOverride("v1", "v2", PAUSE)
@@ -136,16 +137,29 @@ def test_a_job_within_its_limits_starts(before, source, limits):
     PauseChange(before, has_work=True).check(prepared(source), limits, promotion_sequence=0)
 
 
-def test_a_job_removes_a_hotfix_only_if_its_plan_warned():
-    removal = Diagnostic(Code.SOURCE_OVERRIDE_ENDED, "web goes back", "merge it", Severity.WARNING, "dev")
-    plan = ReviewedPlan(KEY, {})
-    job = JobLimits(obeys_pause=True)
-    check_hotfix([removal], replace(plan, removes_hotfix=True), job)
-    check_hotfix([removal], None, job)
-    check_hotfix([removal], plan, JobLimits())
-    check_hotfix([replace(removal, code=Code.SECRET_ROTATED)], plan, job)
-    with pytest.raises(NylError, match="removes a hotfix from dev"):
-        check_hotfix([removal], plan, job)
+REMOVAL = Diagnostic(Code.SOURCE_OVERRIDE_ENDED, "web goes back", "merge it", Severity.WARNING, "dev")
+
+
+@pytest.mark.parametrize("seen", ["hotfix", "interrupted", None])
+def test_a_job_removes_the_hotfix_that_its_plan_warned_about(seen):
+    change = PauseChange(SourcePosition("interrupted"))
+    change.check_hotfix(prepared(), "hotfix", [REMOVAL], ReviewedPlan(KEY, {}, removes_hotfix=True, replaces=seen))
+
+
+@pytest.mark.parametrize(("warned", "seen"), [(False, None), (False, "second"), (True, "first")])
+def test_a_job_stops_if_it_would_remove_an_unseen_hotfix(warned, seen):
+    change = PauseChange(SourcePosition("second"))
+    target = prepared(declared=environment(source=EnvironmentSource(promotion_path="release")))
+    plan = ReviewedPlan(KEY, {}, warned, seen)
+    change.check_hotfix(target, "second", [replace(REMOVAL, code=Code.SECRET_ROTATED)], plan)
+    with pytest.raises(NylError, match="removes the hotfix second from dev") as error:
+        change.check_hotfix(target, "second", [REMOVAL], plan)
+    assert "merge and promote it" in error.value.diagnostic.fix
+
+
+def test_the_plan_of_a_promoted_commit_explains_that_a_merge_keeps_the_pause():
+    [alert] = PauseChange(PAUSED, has_work=True).plan_warnings(prepared(Source("v2", promotion=promoted("v2"))))
+    assert alert.fix.startswith("a merge keeps the pause")
 
 
 @pytest.mark.parametrize(
