@@ -95,8 +95,13 @@ def init_command(
 
 
 def _initialized_text(report: "Report") -> str:
+    from nyl.core.exits import Exit
+    from nyl.report.operations import initialization_text
     from nyl.report.tables import table
+    from nyl.report.terminal import terminal_width
 
+    if report.environments and report.exit is Exit.OK and terminal_width() is not None:
+        return initialization_text(report)
     rows = [
         (
             section.environment,

@@ -74,6 +74,10 @@ class Validator:
         mistyped = {tuple(error.absolute_path) for error in errors if error.validator == "type"}
         errors = [error for error in errors if error.validator == "type" or tuple(error.absolute_path) not in mistyped]
         problems = {problem for error in errors for problem in _problems(error, self._corrector)}
+        # A key with a no-break space is unknown, and makes the intended field appear to be missing.
+        unknown = (split(problem.pointer) for problem in problems if problem.is_unknown_field)
+        mappings = {join("", *path[:-1]) for path in unknown if has_no_break_space(path[-1])}
+        problems = {problem for problem in problems if not (problem.is_missing_field and problem.pointer in mappings)}
         return sorted(problems, key=lambda problem: (problem.pointer, problem.reason))
 
     def _corrector(self) -> "Corrector":

@@ -38,9 +38,13 @@ def secrets_advice(incident: Incident) -> str:
 
 
 def review_advice(incident: Incident) -> str:
-    """Return the sentences that precede the rollback's commands. They end with its plan, if it has one."""
+    """Return the sentences that precede the rollback's commands, including how to plan it."""
     review = f", so first review the rollback with {incident.review}." if incident.review else "."
-    return " ".join([*precautions(incident), f"{DELETION_RISK}{review}"])
+    sentences = [*precautions(incident), f"{DELETION_RISK}{review}"]
+    names = enumerated(f"`{unit}`" for unit in incident.retried if unit not in incident.forward_only)
+    if incident.review and names:
+        sentences.append(f"Expect that plan to report that {names} cannot run; the recover step resolves this.")
+    return " ".join(sentences)
 
 
 def follow_up(incident: Incident) -> str:

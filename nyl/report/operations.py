@@ -7,7 +7,7 @@ from typing import Any
 from nyl.core.clock import Instant
 from nyl.core.sentences import command
 from nyl.core.text import enumerated
-from nyl.engine.model.results import Report
+from nyl.engine.model.results import EnvironmentReport, Report
 from nyl.report.facts import person, time_text
 from nyl.report.terminal import one_line, terminal_width, wrapped
 
@@ -44,6 +44,16 @@ def initialization_text(report: Report) -> str:
         sentence = f"Created nyl's state for {created}; it already exists for {existing}."
     else:
         sentence = f"Created nyl's state for {created}."
+    return "".join(f"{line}\n" for line in wrapped(sentence))
+
+
+def publication_text(report: Report) -> str:
+    """Return the sentence that a successful `nyl state publish` prints on a terminal."""
+    environment = report.environments[0].environment
+    if report.details["commits"] or "runs" in report.details:
+        sentence = f"Published the local changes to nyl's state for {environment}."
+    else:
+        sentence = f"nyl's state for {environment} has no local changes to publish."
     return "".join(f"{line}\n" for line in wrapped(sentence))
 
 
@@ -92,7 +102,16 @@ def _recovery(report: Report) -> Iterator[str]:
     elif uncertain:
         yield f"Run {command('status', environment)} to see how to continue."
     else:
-        yield f"No unit was run. Run {command('reconcile', environment)} to continue."
+        yield f"No unit was run. {_next_step(report.environments[0])}"
+
+
+def _next_step(section: EnvironmentReport) -> str:
+    run = section.continuation or command("reconcile", section.environment)
+    if run.has("no-destroy"):
+        return f"Run {run} to continue the rollback."
+    # A rollback with --source starts with `nyl recover`, so the state does not show it yet.
+    status = command("status", section.environment)
+    return f"If you are rolling back, run the remaining commands from {status}. Otherwise, run {run} to continue."
 
 
 def _cleared(subject: str, details: Mapping[str, Any], report: Report) -> Iterator[str]:

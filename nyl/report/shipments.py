@@ -51,7 +51,8 @@ def shipment_notes(shipment: Shipment) -> Iterator[str]:
         yield f"{shipment.values_path} promotes only values, so its list starts at its previous promotion."
     if shipment.lagging:
         units = enumerated(shipment.lagging, _MAX_UNITS)
-        yield f"Not yet deployed at {_short(shipment.old_commit)}, so earlier commits also apply: {units}."
+        commit = _short(shipment.old_commit)
+        yield f"These units did not finish deploying {commit}, so their changes can differ from the list: {units}."
 
 
 def shipments_text(section: EnvironmentReport) -> str:

@@ -48,7 +48,7 @@ def _described(states: Sequence[ListedState], facts: Facts) -> str:
         for state in states
     ]
     end = None if any(row[-1] for row in rows) else -1
-    notes = [commit_text(state.source_commit, facts) for state in states]
+    notes = [f"commit {commit_text(state.source_commit, facts)}" for state in states]
     return table(("VERSION", "DEPLOYED", "ENDED", "ATTESTATIONS")[:end], [row[:end] for row in rows], notes)
 
 

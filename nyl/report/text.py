@@ -127,10 +127,14 @@ def _with_units(report: Report, change: Callable[[EnvironmentReport, UnitReport]
 
 
 def _operation(report: Report) -> str:
-    from nyl.report.operations import detail_lines, initialization_text
+    from nyl.report.operations import detail_lines, initialization_text, publication_text
 
-    if report.operation == "state-init" and terminal_width() is not None and _succeeded(report):
-        return initialization_text(report)
+    if terminal_width() is not None and _succeeded(report):
+        if report.operation == "state-init":
+            return initialization_text(report)
+        # The details of a diverged state include its backup ref.
+        if report.operation == "state-publish" and "kept" not in report.details:
+            return publication_text(report)
     words = report.operation or ""
     environments = " ".join(section.environment for section in report.environments)
     head = " ".join(part for part in (words, environments) if part)

@@ -67,7 +67,8 @@ def remedy(message: str, category: str | None = None, kind: str = "") -> str:
     if category == FailureCategory.OUTPUTS:
         output = _OUTPUT.search(message)
         if kind == "Command" and (output or "outputs file" in message):
-            example = f"""echo '{{"{output[1] if output else "name"}": "value"}}' > "$NYL_OUTPUTS\""""
+            name = output[1] if output else "name"
+            example = f"""jq -n --arg value "$VALUE" '{{"{name}": $value}}' > "$NYL_OUTPUTS\""""
             return f"write all outputs as one JSON object with the types in `spec.outputs`, such as `{example}`"
         if output:
             return f"make `spec.outputs.{output[1]}` match the output's name and type"

@@ -14,6 +14,7 @@ from nyl.core.sentences import CommandLine, parts_of
 from nyl.core.yaml.io import load_documents
 from nyl.project.config import load_config
 from nyl.units.remedies import remedy
+from tests.support.tools import tool
 from tests.support.worlds import declarations
 from tests.support.worlds.world import World
 
@@ -160,6 +161,7 @@ def test_a_mistake_in_nyl_toml_shows_the_form(text: str, fix: str) -> None:
         ("state list -e dev", "nyl get units -e dev"),
         ("import -e dev", "nyl exec -e dev --unit <unit> -- import <address> <id>"),
         ("unlock -e dev", "nyl force-unlock -e dev --unit <unit> <lock>"),
+        ("undo -e prod", "nyl reconcile -e prod --source <commit> --no-destroy"),
         ("retry -e dev", "nyl recover -e dev --unit <unit> --retry --reason <text>"),
         ("taint -e dev", "nyl reconcile -e dev --unit <unit> --reapply --reason <text>"),
         ("describe -e dev", "nyl get unit <unit> -e dev"),
@@ -241,15 +243,17 @@ def test_the_step_for_a_recorded_lock_has_a_typed_command() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.tools
 def test_following_the_fixes_makes_a_failing_command_succeed(world: World) -> None:
+    tool("jq", "run `scripts/tools --system`")
     env = {"secrets": {"KEY": "api-key"}, "passthrough": ["REGION"]}
     unit = {"env": env, "outputs": {"url": {"type": "string"}}, "idempotent": True, "plan": "true"}
     world.environment().unit("app", script='echo url=x >> "$NYL_OUTPUTS"', **unit).initialise()
     for command in ("plan", "reconcile", "status"):
         assert "fix: set `REGION` and `NYL_SECRET_API_KEY`" in world.nyl(command, exits=None).stderr
     environ = {"REGION": "eu", "NYL_SECRET_API_KEY": "correct-horse"}
-    example = re.findall(r"such as `(echo .*?)`", world.nyl("reconcile", exits=3, environ=environ).stderr)[0]
-    world.unit("app", script=example.replace('"name"', '"url"'), **unit).commit()
+    example = re.findall(r"such as `(jq .*?)`", world.nyl("reconcile", exits=3, environ=environ).stderr)[0]
+    world.unit("app", script="VALUE='a \"b\"'\n" + example.replace('"name"', '"url"'), **unit).commit()
     world.nyl("reconcile", environ=environ)
 
 
@@ -261,7 +265,7 @@ def test_a_requested_teardown_is_not_answered_with_restoring_the_unit(world: Wor
     for command in ("plan", "reconcile", "status"):
         warnings = world.nyl(command, exits=None).stderr
         assert "fix: the teardown of cache was requested" in warnings
-        assert "restore the units" not in warnings
+        assert "restore the" not in warnings
 
 
 def test_a_list_of_one_command_line_is_reported(world: World) -> None:

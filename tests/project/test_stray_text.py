@@ -42,7 +42,7 @@ def test_a_toml_error_names_the_stray_text(text, stray) -> None:
 
 @pytest.mark.parametrize("value", ["name:\u00a0web", {"name\u00a0": "web"}, {"name:\u00a0web": None}])
 def test_a_schema_error_names_the_no_break_space(value) -> None:
-    (problem,) = Validator({"type": "object", "additionalProperties": False}).problems(value)
+    (problem,) = Validator({"type": "object", "required": ["name"], "additionalProperties": False}).problems(value)
     assert problem.fix == NO_BREAK_SPACE.fix
 
 

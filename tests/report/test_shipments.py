@@ -48,7 +48,7 @@ def test_removed_commits_come_first_and_lagging_units_last():
         "Adds 2 commits (94fa70e0 to 0fc0defd):\n"
         "  + 0fc0defd Raise the timeout (#16)\n"
         "  + 0fc0defd\n"
-        "Not yet deployed at 94fa70e0, so earlier commits also apply: dns.\n"
+        "These units did not finish deploying 94fa70e0, so their changes can differ from the list: dns.\n"
     )
 
 

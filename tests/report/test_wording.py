@@ -9,7 +9,7 @@ from nyl.core.sentences import Sentence
 from nyl.engine.model.results import Finding, Report, ReportKind, Result
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
-from nyl.report.operations import initialization_text
+from nyl.report.operations import initialization_text, publication_text
 from nyl.report.summaries import result_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.report.text import report_text
@@ -44,6 +44,11 @@ def test_state_init_prints_one_sentence(created: set[str], expected: str) -> Non
         section(environment=name, written=frozenset({"desired"} if name in created else ())) for name in ("dev", "prod")
     )
     assert initialization_text(Report(ReportKind.OPERATION, sections)) == expected
+
+
+@pytest.mark.parametrize(("commits", "expected"), [(0, "has no local changes"), (7, "Published the local changes")])
+def test_state_publish_prints_one_sentence(commits: int, expected: str) -> None:
+    assert expected in publication_text(Report(ReportKind.OPERATION, (section(),), details={"commits": commits}))
 
 
 @pytest.mark.parametrize(

@@ -32,8 +32,9 @@ _COMMANDS = _by_word(
     {
         "deploy, up, sync, run, install, upgrade": _DEPLOY,
         "destroy, down, uninstall": _DESTROY,
-        "rollback, rollout, revert, undo": "run `nyl promote <path> --revision <commit> --reason <text>` for an "
-        "environment that is promoted to, or else `git revert <commit>` and push; then run `nyl reconcile{e}`",
+        "rollback, rollout, revert, undo": "find the last good commit with `nyl history{E}`; if the environment "
+        "receives promotions, run `nyl promote <path> --revision <commit> --reason <text>` with its PromotionPath, "
+        "then `nyl reconcile{E} --no-destroy`; otherwise run `nyl reconcile{E} --source <commit> --no-destroy`",
         "preview": "run `nyl plan{e}`",
         "output, outputs": "run `nyl get outputs{e}`",
         "list, ls, ps, state list": "run `nyl get units{e}`",
@@ -45,7 +46,7 @@ _COMMANDS = _by_word(
         "graph": "run `nyl get graph{e}`",
         "workspace, env": "run `nyl get environments`, and select one with `-e <environment>`",
         "taint, restart": _REAPPLY,
-        "retry": "run `nyl recover{E} --unit <unit> --retry --reason <text>`, then `nyl reconcile{e}`",
+        "retry": "run `nyl recover{E} --unit <unit> --retry --reason <text>`, then repeat the failed command",
         "approve": "run `nyl reconcile{e} --approve <unit>`",
         "import": _HOLD + "import <address> <id>`",
         "unlock": "run `nyl force-unlock{E} --unit <unit> <lock>` for a Terraform lock, or `nyl lease show{e}` for "
@@ -53,7 +54,8 @@ _COMMANDS = _by_word(
         "secret, secrets": "request a secret in a unit's `spec.env.secrets`, and choose its provider under `[secrets]` "
         "in nyl.toml; see the manual's guide Secrets",
         "template": "run `nyl render <file>`",
-        "state rm": "remove the unit's declaration, run `nyl reconcile{e}`, then `nyl state forget{E} --unit <unit>`",
+        "state rm": "remove the unit's declaration and commit, run `nyl reconcile{e}`, "
+        "then `nyl state forget{E} --unit <unit>`",
         "state mv": "rename the unit, and set its `spec.movedFrom` to the old name",
         "state pull": "run `nyl state show{e}`",
     }

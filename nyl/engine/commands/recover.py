@@ -35,7 +35,7 @@ from nyl.engine.rules.lifecycle import (
     without_teardown,
     without_teardown_condition,
 )
-from nyl.engine.rules.next_steps import unchanged_command
+from nyl.engine.rules.next_steps import is_rolled_back, unchanged_command
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,
@@ -258,8 +258,8 @@ def condition_fields(condition: Condition) -> dict[str, Any]:
 
 def _is_reverted(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> bool:
     """Return whether the commit of the next reconcile undoes the unfinished change, and runs the unit."""
-    # A paused environment continues with its rollback, not with its source.
-    if snapshot.pause is not None:
+    # A rollback runs the old version on purpose.
+    if is_rolled_back(snapshot):
         return False
     document = snapshot.desired[unit]
     observed = snapshot.observed.get(unit)
@@ -292,7 +292,10 @@ def _repeats_old_version(environment: str, unit: str) -> Diagnostic:
     return Diagnostic(
         Code.UNIT_REVERTED,
         f"the change to unit {unit} was reverted, so the next reconcile runs its old version a second time",
-        Sentence("if the attempt changed nothing, keep the last result with ", unchanged_command(environment, unit)),
+        Sentence(
+            "no action is needed if that is safe; if it is not, and the failed attempt changed nothing, run ",
+            unchanged_command(environment, unit),
+        ),
         Severity.WARNING,
         environment,
         unit,

@@ -32,6 +32,7 @@ from nyl.engine.rules.drift import outdated_observations
 from nyl.engine.rules.holds import DeclaredKinds
 from nyl.engine.rules.ledger import Ledger, with_renames
 from nyl.engine.rules.lifecycle import is_in_progress
+from nyl.engine.rules.next_steps import continuing_command
 from nyl.engine.rules.takeover import describe_breaks
 from nyl.engine.run.conclusion import ledger_transition
 from nyl.engine.run.transaction import (
@@ -228,10 +229,12 @@ def _report(result: _Import, landed: Landed) -> Report:
     written = {name: commit for name, commit in commits.items() if commit is not None}
     imports = {"imported": sorted(takeover.imported), "recovered": sorted(takeover.recovered)}
     imports_and_details = dict(sorted({**imports, **_details(result.ledger)}.items()))
+    record = result.transition.environment or snapshot.environment_record
     section = replace(
         landed_section(snapshot.environment, snapshot, landed),
         source=result.transition.trailers[SOURCE_COMMIT],
         diagnostics=tuple(takeover.warnings),
+        continuation=continuing_command(replace(snapshot, environment_record=record)),
     )
     return Report(ReportKind.OPERATION, (section,), operation=OPERATION, details={**written, **imports_and_details})
 

@@ -434,7 +434,8 @@ def _left_in_place(environment: str, document: DesiredUnit) -> Diagnostic:
     return Diagnostic(
         Code.UNIT_RELEASED,
         f"the resources of {document.unit.kind} {document.unit.name} of {environment} were left in place",
-        "adopt them with another unit, or remove them manually when they are no longer needed",
+        "if another unit now manages them, as after a rename, no action is needed; "
+        "otherwise remove them manually when they are no longer needed",
         Severity.WARNING,
         environment,
         document.unit.name,

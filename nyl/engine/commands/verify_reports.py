@@ -11,7 +11,7 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import Sentence, command, phrased
+from nyl.core.sentences import Phrase, Sentence, command, phrased
 from nyl.core.structs import replace
 from nyl.core.text import with_article
 from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
@@ -381,4 +381,5 @@ def _drift_fix(drifted: DriftedUnit) -> str:
         inputs=drifted.document.execution_key,
     )
     step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=grant))
-    return Sentence("revert the change manually, or ", step)
+    verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
+    return Sentence("revert the change manually and run ", verify, " again, or ", step)

@@ -173,13 +173,14 @@ def unknown_producer_error(
     else:
         # Without the environment's name, one typo reads the same in all environments and is printed once.
         where = "its environment" if address.environment is None else f"environment {target}"
-        message = f"Unit {consumer.name} depends on {address.unit}, which {where} does not select."
+        message = f"Unit {consumer.name} depends on {address.unit}, but {where} has no such unit."
         itself = consumer.name if target == environment else None
         candidates = [name for name in known if name != itself]
         fix = did_you_mean(
             address.unit,
             candidates,
-            f"declare unit {address.unit} with labels that match `spec.unitSelector` of {where}",
+            f"if you removed {address.unit}, also remove it from `dependsOn` and `fromUnit` in {consumer.name}; "
+            f"otherwise declare unit {address.unit} with labels that match `spec.unitSelector` of {where}",
         )
         if owner is not None:
             # A preview that selected the unit would also tear it down.

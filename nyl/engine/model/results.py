@@ -532,6 +532,8 @@ class EnvironmentReport(Struct, frozen=True):
     """plan: --source selected `source`. Used only for text."""
     hotfix: str | None = None
     """The commit that replaces the promoted one, and that repairs keep. Used only for workflows."""
+    continuation: CommandLine | None = None
+    """recover: the reconcile that keeps a rollback or a commit chosen with --source. Used only for text."""
 
     @classmethod
     def failed(cls, environment: str, error: NylError) -> "EnvironmentReport":

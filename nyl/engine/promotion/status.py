@@ -89,7 +89,7 @@ def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -
         return status
     if search.previous and search.previous.pauses:
         # A newer commit may still contain the change that was rolled back, so never call it ready.
-        waits_for = (*search.missing(newest), "after a rollback, `nyl promote` requires --revision and --reason")
+        waits_for = (*search.missing(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
     if is_paused:
         waits_for = (*search.missing(newest), "after a rollback, promote it only if it has a fix or a revert")

@@ -276,7 +276,8 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
     option = "pass --fail-on-leaving to plan to make removals fail a pipeline"
     # People mostly see this warning because they have passed that option.
-    restore = Sentence(Phrase(f"{advice}; {option}", for_people=advice))
+    choice = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
+    restore = Sentence(Phrase(f"{advice}; {option}", for_people=choice))
     if not requested:
         return restore
     finish = Sentence(

@@ -381,7 +381,7 @@ def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> 
         return fix
     if twin is not None and not is_guess(leaving, twin):
         return fix
-    return Sentence(fix, "; from now on, `spec.claims` in each Command settles which resources it manages")
+    return Sentence(fix, "; to avoid this guess in the future, list each Command's resources in `spec.claims`")
 
 
 def moved_warning(ledger: Ledger, old: str) -> Diagnostic:

@@ -219,7 +219,7 @@ def _fix_and_run(step: str, commands: str, environment: str, source: Environment
     if source and source.commit:
         pin = f"{environment} is pinned, so first set `spec.source.commit` to the corrected commit or an earlier one"
         return Sentence(step, f"; {pin}; then run ", map_commands(commands, _as_rollback))
-    return Sentence(step, ", then run ", commands)
+    return Sentence(step, source and ", commit any edits", ", then run ", commands)
 
 
 def _as_rollback(line: CommandLine) -> CommandLine:

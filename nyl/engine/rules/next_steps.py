@@ -164,6 +164,22 @@ def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> Comma
     return command("promote", path=path, revision=record.source_commit[:12] if record else None)
 
 
+def is_rolled_back(snapshot: StateSnapshot) -> bool:
+    """Return whether a rollback is in effect, with --source or as a promotion."""
+    return snapshot.pause is not None or any(record.rollback for record in snapshot.promotions.values())
+
+
+def continuing_command(snapshot: StateSnapshot) -> CommandLine:
+    """Return the reconcile that continues the last one, without undoing a rollback or allowing its deletions."""
+    run = command("reconcile", snapshot.environment)
+    if pause := snapshot.pause:
+        commit = pause.current_commit or pause.restored_commit
+        return run.with_options(source=commit, unit=pause.current_commit is None and "<unit>", no_destroy=True)
+    if override := snapshot.override:
+        return run.with_options(source=override.source_commit, unit=override.partial and "<unit>")
+    return run.with_options(no_destroy=is_rolled_back(snapshot))
+
+
 def with_rename_step(problem: Diagnostic, removed: Sequence[str]) -> Diagnostic:
     """Start the fix for a missing state with `state move` if `removed` environments still have units.
 

@@ -235,7 +235,10 @@ class Conclusion(Struct, frozen=True, dict=True):
         override = self.pausing.override if landed.desired else self.pausing.before.override
         pause = override.pause if override else None
         problems = [self._keeping_version(each, override) for each in self._diagnostics()]
-        problems += [*extra, *self._pause_warnings(pause)]
+        for each in extra:
+            # An error has interrupted this run, whereas a warning may advise running another commit.
+            problems += self._with_source_options([each]) if each.severity is Severity.ERROR else [each]
+        problems += self._pause_warnings(pause)
         diagnostics = with_invalid_tip_fix(self.facts.environment, problems)
         return replace(
             landed_section(self.facts.environment, snapshot, landed),

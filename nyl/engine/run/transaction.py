@@ -24,6 +24,7 @@ from nyl.engine.model.results import AttestationStatus, EnvironmentReport, Repor
 from nyl.engine.prepare.states import runner_name, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import restore_saved_runs
+from nyl.engine.rules.next_steps import continuing_command
 from nyl.git.config import Identity
 from nyl.state.model import commit_message as transitions
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
@@ -291,7 +292,11 @@ def trailers_of(workspace: Workspace, operation: StateOperation, actor: Actor) -
 
 def report_of(operation: StateOperation, snapshot: StateSnapshot, change: StateChange, landed: Landed) -> Report:
     """Report the commits that were written and the change's details."""
-    section = replace(landed_section(operation.environment, snapshot, landed), diagnostics=change.diagnostics)
+    section = replace(
+        landed_section(operation.environment, snapshot, landed),
+        diagnostics=change.diagnostics,
+        continuation=continuing_command(snapshot),
+    )
     return Report(
         ReportKind.OPERATION,
         (section,),

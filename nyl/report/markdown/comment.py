@@ -396,10 +396,12 @@ def _unchanged_environments(outcomes: Sequence[Outcome], pending: Sequence[Outco
     if not quiet:
         return None
     sentences = []
-    if unchanged := environments_of(outcome for outcome in quiet if not outcome.lacks_units):
+    if unchanged := environments_of(outcome for outcome in quiet if not (outcome.lacks_units or outcome.is_unchecked)):
         is_partial = any(outcome.section.unaffected for outcome in quiet)
         opening = "This pull request changes nothing in" if pending or is_partial else "No changes in"
         sentences.append(f"{opening} {enumerated(map(code, unchanged), _MAX_NAMED)}.")
+    if unchecked := environments_of(outcome for outcome in quiet if outcome.is_unchecked):
+        sentences.append(f"No units were checked in {enumerated(map(code, unchecked), _MAX_NAMED)}.")
     if empty := environments_of(outcome for outcome in quiet if outcome.lacks_units):
         sentences.append(f"No enabled units in {enumerated(map(code, empty), _MAX_NAMED)}.")
     return Block(Rank.CHANGES, lambda: " ".join(sentences), Part.ENVIRONMENTS, len(quiet))

@@ -133,6 +133,11 @@ class Outcome(Struct, frozen=True, dict=True):
         graph = self.section.graph
         return graph is not None and not graph.nodes
 
+    @property
+    def is_unchecked(self) -> bool:
+        """Whether a drift check skipped all of the environment's units."""
+        return {unit.verdict for unit in self.section.units} == {Finding.UNVERIFIED}
+
     def leaving_words(self, unit: UnitReport) -> str:
         """Return a leaving unit's headline label. Plans use `leaving` regardless of the effect."""
         if is_denied(unit):

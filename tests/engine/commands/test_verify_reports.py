@@ -165,4 +165,5 @@ def test_the_warning_of_a_repaired_unit_reports_its_approval_regardless_of_other
             DriftedUnit("dev", desired(), "gone", True, repair, reviewed, repaired=True, has_plan=True)
         )
         assert "it was repaired with nyl exec" in warning.message
+        assert "manually and run `nyl verify -e dev` again" in warning.fix
         assert "--approve db=<digest>" in warning.fix

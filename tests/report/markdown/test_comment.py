@@ -137,6 +137,13 @@ def test_environments_without_changes_share_a_line() -> None:
     assert "No changes in `infra`, `tools`." in text
 
 
+def test_an_environment_that_was_not_checked_is_not_called_unchanged() -> None:
+    findings = {"dev": Finding.UNVERIFIED, "qa": Finding.CLEAN, "prod": Finding.DRIFTED}
+    sections = tuple(section(unit("a", finding), environment=name) for name, finding in findings.items())
+    text = markdown_text(Report(ReportKind.VERIFY, sections), NOWHERE)
+    assert "No changes in `qa`. No units were checked in `dev`." in text
+
+
 @pytest.mark.parametrize(
     ("kind", "verdict", "headline"),
     [

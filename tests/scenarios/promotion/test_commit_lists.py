@@ -84,7 +84,7 @@ def test_a_unit_that_a_promotion_left_behind_is_named_after_the_next_promotion(d
     deployed.reconcile(*STAGING, exits=2)
     for version in ("v3", "v4"):
         release(deployed, version)
-        assert "earlier commits also apply: deploy." in deployed.nyl("promote", PATH).stdout
+        assert "can differ from the list: deploy." in deployed.nyl("promote", PATH).stdout
 
 
 def test_a_run_from_the_working_tree_counts_as_its_base(world):
@@ -107,4 +107,4 @@ def test_the_units_that_the_last_run_left_behind_are_named(world):
     world.nyl("resume", "-e", "dev", "--unit", "dns")
     world.nyl("hold", "-e", "dev", "--unit", "api")
     output = world.nyl("plan", "-e", "dev", "--source", "HEAD", exits=2, cwd=world.clone("ci", "--depth=1")).stdout
-    assert "earlier commits also apply: db, dns, web, worker." in output
+    assert "can differ from the list: db, dns, web, worker." in output

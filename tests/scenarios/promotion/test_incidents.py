@@ -94,6 +94,28 @@ def test_a_terminal_says_version_where_a_pipe_says_state(promoted: World) -> Non
     assert "  version: " in shown
 
 
+def retry_on_terminal(world: World) -> str:
+    shown = run_script("nyl recover -e prod --unit migrate --retry --reason rollback", world.project, world.environ)
+    return " ".join(shown.split())
+
+
+@pytest.mark.long
+def test_a_retry_continues_the_rollback_of_a_promotion(promoted: World) -> None:
+    good = deploy(promoted, "v1")
+    deploy(promoted, "v2", fails=True)
+    promoted.nyl("promote", pipeline.PATH, "--revision", good, "--reason", "rollback")
+    assert retry_on_terminal(promoted).endswith("Run `nyl reconcile -e prod --no-destroy` to continue the rollback.")
+
+
+@pytest.mark.long
+def test_a_retry_continues_a_rollback_with_source(following: World) -> None:
+    older = commit_version(following, "v1", fails=True)
+    deploy(following, "v2", fails=True)
+    assert "If you are rolling back" in retry_on_terminal(following)
+    following.reconcile("-e", "prod", "--source", older, exits=3)
+    assert f"`nyl reconcile -e prod --source {older} --no-destroy`" in retry_on_terminal(following)
+
+
 @pytest.mark.long
 def test_a_failed_hotfix_is_rolled_back_to_the_promoted_version(promoted: World) -> None:
     deploy(promoted, "v1")

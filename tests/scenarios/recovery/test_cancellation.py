@@ -75,6 +75,13 @@ def trap(world: World, action: str, signals: str = "TERM") -> str:
     return f"trap '{action}' {signals}\n{note(world, 'ready')}\n"
 
 
+def test_the_fix_of_a_cancelled_run_repeats_its_source(world: World, reconcile: Start) -> None:
+    world.environment().unit("app", script=WAIT).initialise()
+    running = reconcile("--source", "main", "--no-destroy")
+    running.send_signal(TERM)
+    assert "--source main --no-destroy` to import its results" in ended(running).stdout
+
+
 def until_terminated(world: World) -> str:
     """Shell lines that wait for SIGTERM and then let the script continue."""
     return f"going=yes\n{trap(world, 'going=no')}while [ $going = yes ]; do sleep 0.05 || true; done"
