@@ -161,18 +161,3 @@ def test_the_advice_for_drift_warns_until_the_hotfix_is_merged(world):
     world.git("merge", "hotfix")
     world.git("push", "origin", "main")
     assert caution not in str(world.report("verify", "-e", "dev", exits=None).diagnostics)
-
-
-def test_a_run_of_another_unit_leaves_the_warning_to_the_next_plan(world):
-    release(world.environment(protectedRefs=REFS), "v1").unit("db", script="true", idempotent=True)
-    world.initialise().reconcile()
-    hotfix = deploy_hotfix(world, "dev")
-    world.unit("db", script="echo changed", idempotent=True).commit()
-    for words in (["plan"], ["reconcile", "--reason", "Test"]):
-        assert REMOVAL not in str(world.report(*words, "-e", "dev", "--unit", "db", "--reapply").diagnostics)
-    plan = world.report("plan", "-e", "dev")
-    assert REMOVAL in str(plan.diagnostics)
-    assert hotfix[:12] in str(plan.diagnostics)
-    assert "replaces" in plan.environment("dev")
-    world.reconcile()
-    assert "replaces" not in world.report("plan", "-e", "dev").environment("dev")

@@ -54,7 +54,7 @@ from nyl.engine.rules.teardown import Permissions, TeardownStatus
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.newer_tip import check_tip
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
-from nyl.engine.run.pauses import PauseChange, pause_change
+from nyl.engine.run.pauses import PauseChange, pause_change, replaced_commit
 from nyl.engine.run.reviews import limit_work
 from nyl.engine.run.run import Run
 from nyl.engine.run.survey import read_rotations, resolve_environment
@@ -282,7 +282,7 @@ class ReconcileRun(Run):
             for rejection in rejected_promotions(self._invocation.states, records, snapshot, Severity.ERROR):
                 raise NylError(rejection.code, rejection.message, rejection.fix, environment=self._name)
         # An old job would roll back a newer commit that is already deployed.
-        return check_source(self._workspace, self._prepared, self._transaction.store, snapshot, self._only)
+        return check_source(self._workspace, self._prepared, self._transaction.store, snapshot)
 
     def _run_facts(self, snapshot: StateSnapshot) -> RunFacts:
         source = self._prepared.source
@@ -348,10 +348,10 @@ class ReconcileRun(Run):
         author = self._transaction.identity.name
         self._pausing = pause_change(self._workspace, prepared, resolver, self._lifecycle, self._executable, author)
         self._pausing.check(prepared, self._request.job_limits, resolver.ledger.snapshot.promotion_sequence)
-        record = resolver.ledger.snapshot.environment_record
-        if self._request.job_limits.obeys_pause and self._plan is not None and record is not None:
-            hotfix = resolver.ledger.snapshot.chosen_commit or record.source_commit
-            self._pausing.check_hotfix(prepared, hotfix, self._warnings, self._plan)
+        if self._request.job_limits.obeys_pause and self._plan is not None:
+            replaced = replaced_commit(resolver.ledger.snapshot, self._only)
+            if replaced is not None:
+                self._pausing.check_hotfix(prepared, replaced, self._warnings, self._plan)
 
     def _bind_approvals(self) -> None:
         """Bind approvals to the initial resolution. Raises NYL-APPROVAL-INVALID."""

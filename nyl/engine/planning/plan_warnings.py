@@ -46,7 +46,7 @@ from nyl.units.outcomes import FailureCategory
 
 
 def source_warnings(
-    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, only: frozenset[str] | None = None
+    invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> Iterator[Diagnostic]:
     """Warn about mistakes in an environment's declarations and secrets, and in the version that it would deploy."""
     workspace = invocation.workspace
@@ -59,7 +59,7 @@ def source_warnings(
         yield from prepared_sops_warnings(workspace, prepared, commit)
     if prepared.source.override is not None:
         store = invocation.states.store(prepared.environment)
-        yield from undone_hotfix(workspace, prepared, store, snapshot, only)
+        yield from undone_hotfix(workspace, prepared, store, snapshot)
     if records := unapplied_records(prepared, snapshot):
         from nyl.engine.promotion.records import rejected_promotions
 

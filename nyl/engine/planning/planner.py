@@ -170,7 +170,7 @@ class Planner(Struct, dict=True):
         snapshot, state_warnings = self._state(whole.environment)
         prepared = self._part_to_survey(whole)
         with self.invocation.open_slots() as slots:
-            start = start_survey(self.invocation, prepared, snapshot, slots, planning=True, only=only)
+            start = start_survey(self.invocation, prepared, snapshot, slots, planning=True)
             if len(self.invocation.order) > 1:
                 # Fingerprints can be slow, so the other environments continue while they run.
                 yield from start.own.inputs.evaluate_in_job(prepared.units.values(), self.invocation.workers)
@@ -183,7 +183,7 @@ class Planner(Struct, dict=True):
             *state_warnings,
             *survey.warnings,
             *survey.secret_warnings(reapplied),
-            *source_warnings(self.invocation, whole, survey.snapshot, only),
+            *source_warnings(self.invocation, whole, survey.snapshot),
         )
         return replace(survey, warnings=warnings)
 
@@ -344,7 +344,7 @@ class Planner(Struct, dict=True):
             redeploy=redeploy_command(environment, survey.snapshot),
             # Rollbacks and hotfixes
             has_source_override=source.override is not None,
-            replaces=deployed.commit if source.override or survey.snapshot.chosen_commit else None,
+            replaces=deployed.commit if source.override or deployed.override else None,
             is_rollback=source.is_promoted_rollback or survey.pausing.is_rollback,
             pause=deployed.pause,
             hotfix=kept_hotfix(environment, deployed.override),

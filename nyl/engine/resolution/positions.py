@@ -77,8 +77,6 @@ def advised_repair(
     override: SourceOverride | None,
 ) -> Diagnostic:
     """Make a fix keep the deployed rollback or hotfix, or else warn that it replaces the hotfix."""
-    if override is None and snapshot.chosen_commit is not None:
-        override = SourceOverride(snapshot.chosen_commit, partial=True)
     repair = keeping_version(repair, environment, override, snapshot.desired)
     is_in_source = partial(_is_in_source, SourceAncestry(workspace, environment.source), snapshot)
     return with_override_caution(repair, environment, override, snapshot.desired, is_in_source)

@@ -135,16 +135,12 @@ class Deployed:
 
 
 def check_source(
-    workspace: Workspace,
-    prepared: PreparedEnvironment,
-    store: StateStore,
-    snapshot: StateSnapshot,
-    only: frozenset[str] | None = None,
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Check a run's source commit against the state and the remote. Call it after reading the state.
 
     Raises NYL-SOURCE-UNREACHABLE and NYL-SOURCE-SUPERSEDED. Returns a warning for each deployed commit that is
-    unavailable, so that it cannot be compared, and one if the run undoes a hotfix. `only` is the selection of --unit.
+    unavailable, so that it cannot be compared, and one if the run undoes a hotfix.
     """
     environment = prepared.environment
     source = prepared.source
@@ -166,12 +162,12 @@ def check_source(
         return ()
     # A proposal is not deployed, so it cannot roll back. Its merge can still remove a hotfix.
     if source.is_proposal:
-        return undone_hotfix(workspace, prepared, store, snapshot, only)
+        return undone_hotfix(workspace, prepared, store, snapshot)
     # A promoted commit comes from the state, so an old job cannot have an outdated one.
     if environment.source.promotion_path:
-        return _replaced_override(workspace, prepared, store, snapshot, only)
+        return _replaced_override(workspace, prepared, store, snapshot)
     warnings = _check_deployed_commits(workspace, prepared, store, snapshot, commit)
-    return (*warnings, *_replaced_override(workspace, prepared, store, snapshot, only))
+    return (*warnings, *_replaced_override(workspace, prepared, store, snapshot))
 
 
 def _check_deployed_commits(
@@ -278,67 +274,45 @@ def _is_tag_checkout(workspace: Workspace, remote: SourceRemote, commit: str) ->
 
 
 def undone_hotfix(
-    workspace: Workspace,
-    prepared: PreparedEnvironment,
-    store: StateStore,
-    snapshot: StateSnapshot,
-    only: frozenset[str] | None = None,
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Warn if a version that a person has chosen or proposed lacks the deployed hotfix. A rollback is not a hotfix."""
     pause = snapshot.pause
     if pause is not None and pause.current_commit == pause.restored_commit:
         return ()
-    return _replaced_override(workspace, prepared, store, snapshot, only)
+    return _replaced_override(workspace, prepared, store, snapshot)
 
 
 def _replaced_override(
-    workspace: Workspace,
-    prepared: PreparedEnvironment,
-    store: StateStore,
-    snapshot: StateSnapshot,
-    only: frozenset[str] | None,
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Warn about the units that lose changes which were deployed with --source, such as a hotfix."""
     record = snapshot.environment_record
     commit = prepared.source.commit
-    if record is None:
+    if record is None or record.source_commit == commit:
         return ()
-    overrides = []
-    if record.source_commit != commit and _is_override(prepared, store, snapshot):
-        overrides.append(record.source_commit)
-    if record.remaining_hotfix is not None:
-        overrides.append(record.remaining_hotfix)
-    if not overrides:
+    if not _is_override(prepared, store, snapshot):
         return ()
     remote = SourceRemote(workspace)
 
     @cache
     def is_merged(deployed: str) -> bool | None:
-        return deployed == commit or precedes(workspace.repository, remote.refs, deployed, commit, ())
+        return precedes(workspace.repository, remote.refs, deployed, commit, ())
 
-    hotfix = next((each for each in overrides if not is_merged(each)), None)
-    if hotfix is None:
+    if is_merged(record.source_commit):
         return ()
     units = []
-    for desired in _selected_documents(prepared, snapshot, record, only):
+    for unit in record.ownership:
+        desired = snapshot.desired.get(unit)
+        if desired is None:
+            continue
         text = _going_back(prepared, desired, record.ownership)
         # A unit that was last deployed from a merged commit has no change of the override to lose.
         if text and not is_merged(desired.source_commit):
             units.append(text)
     if not units:
         return ()
-    return (_override_warning(prepared, hotfix, units),)
-
-
-def _selected_documents(
-    prepared: PreparedEnvironment, snapshot: StateSnapshot, record: EnvironmentRecord, only: frozenset[str] | None
-) -> list[DesiredUnit]:
-    """Return the recorded units that --unit selects, by their present or former names."""
-    documents = [snapshot.desired[unit] for unit in record.ownership if unit in snapshot.desired]
-    if only is None:
-        return documents
-    names = only.union(*(unit.rendered.former_names for name, unit in prepared.units.items() if name in only))
-    return [each for each in documents if not names.isdisjoint((each.unit.name, *former_names(each)))]
+    return (_override_warning(prepared, record.source_commit, units),)
 
 
 def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:

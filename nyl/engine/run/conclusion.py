@@ -479,19 +479,8 @@ class Conclusion(Struct, frozen=True, dict=True):
             undeployed_units=undeployed,
             former_units=self._former_units,
             override=self.pausing.override,
-            remaining_hotfix=self._remaining_hotfix(),
         )
         return self._with_settled(record, now)
-
-    def _remaining_hotfix(self) -> str | None:
-        """Remember a hotfix that --unit leaves deployed, so that the run which removes it still warns."""
-        snapshot = self.ledger.snapshot
-        stored = snapshot.environment_record
-        if self.only is None or stored is None or snapshot.chosen_commit is None:
-            return None
-        if all(map(self._is_deployed, self.prepared.units)):
-            return None
-        return stored.remaining_hotfix if snapshot.chosen_commit == self.facts.source_commit else snapshot.chosen_commit
 
     def _with_settled(self, record: EnvironmentRecord, now: Instant) -> EnvironmentRecord:
         if not self._settles:

@@ -18,6 +18,7 @@ from nyl.engine.rules.decision import DecisionStatus
 from nyl.engine.rules.kept_versions import keeping_step
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
 from nyl.state.model.documents import ObservedUnit, Pause, SourceOverride
+from nyl.state.model.snapshot import StateSnapshot
 
 
 class PauseChange(Struct, frozen=True):
@@ -138,6 +139,17 @@ def pause_change(
         # A worktree snapshot is compared by its base, but recorded as itself.
         override = replace(override, source_commit=source.commit)
     return PauseChange(before, override, has_work=bool(work))
+
+
+def replaced_commit(snapshot: StateSnapshot, only: Set[str] | None) -> str | None:
+    """Return the recorded commit, unless --unit selects none of the units that were deployed from it."""
+    record = snapshot.environment_record
+    if record is None:
+        return None
+    if only is None:
+        return record.source_commit
+    selected = {document.source_commit for name, document in snapshot.desired.items() if name in only}
+    return record.source_commit if record.source_commit in selected else None
 
 
 def is_deployed(resolution: Resolution, observed: ObservedUnit | None) -> bool:

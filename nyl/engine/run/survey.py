@@ -218,7 +218,7 @@ def survey_environment(
         slots = None
         if evaluates_fingerprints:
             slots = stack.enter_context(invocation.open_slots())
-        start = start_survey(invocation, prepared, snapshot, slots, planning=planning, only=only)
+        start = start_survey(invocation, prepared, snapshot, slots, planning=planning)
         return finish_survey(invocation, start, preceding, only)
 
 
@@ -229,7 +229,6 @@ def start_survey(
     slots: SlotPool | None,
     *,
     planning: bool,
-    only: frozenset[str] | None = None,
 ) -> SurveyStart:
     """Do the part of `survey_environment` that must precede running any of the project's programs."""
     store = invocation.states.store(prepared.environment)
@@ -239,7 +238,7 @@ def start_survey(
     warnings: tuple[Diagnostic, ...] = ()
     if planning:
         # A plan must not promise a run that would stop because a newer commit is deployed.
-        warnings = check_source(invocation.workspace, prepared, store, snapshot, only)
+        warnings = check_source(invocation.workspace, prepared, store, snapshot)
     own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     return SurveyStart(snapshot, own, slots, planning, warnings)
 

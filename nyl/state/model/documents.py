@@ -456,8 +456,6 @@ class EnvironmentRecord(Document, frozen=True):
     former_units: tuple[FormerUnit, ...] = ()
     override: SourceOverride | None = None
     """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.override` instead."""
-    remaining_hotfix: str | None = None
-    """An earlier override's commit, which may still be deployed for the units that --unit has left out since."""
 
 
 class PreviewRecord(Document, frozen=True):

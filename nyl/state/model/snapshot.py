@@ -93,14 +93,6 @@ class StateSnapshot(Struct, frozen=True):
         return record.override
 
     @property
-    def chosen_commit(self) -> str | None:
-        """The latest commit that was deployed with --source, unless it has been replaced for every unit."""
-        record = self.environment_record
-        if record is None:
-            return None
-        return record.source_commit if self.override else record.remaining_hotfix
-
-    @property
     def pause(self) -> Pause | None:
         """The recorded pause of automatic deployments, if any."""
         return self.override.pause if self.override else None
