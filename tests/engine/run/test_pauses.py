@@ -14,7 +14,7 @@ from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.pauses import SourcePosition
 from nyl.engine.rules.reviewed_plan import ReviewedPlan
-from nyl.engine.run.pauses import PauseChange, is_deployed, pause_change
+from nyl.engine.run.pauses import PauseChange, is_deployed, pause_change, replaced_commit
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import EnvironmentRecord, Pause, SourceOverride
 from tests.engine.builders import (
@@ -25,6 +25,7 @@ from tests.engine.builders import (
     RUN,
     Estate,
     StillClock,
+    desired,
     environment,
     failed,
     observed,
@@ -155,6 +156,13 @@ def test_a_job_stops_if_it_would_remove_an_unseen_hotfix(warned, seen):
     with pytest.raises(NylError, match="removes the hotfix second from dev") as error:
         change.check_hotfix(target, "second", [REMOVAL], plan)
     assert "merge and promote it" in error.value.diagnostic.fix
+
+
+@pytest.mark.parametrize(("only", "replaced"), [(None, "hotfix"), ({"web"}, "hotfix"), ({"db", "new"}, None)])
+def test_a_run_of_other_units_replaces_no_hotfix(only, replaced):
+    record = EnvironmentRecord("dev", "hotfix", ownership=("db", "web"), document={})
+    state = snapshot((desired("db"), None), (desired("web", source_commit="hotfix"), None), environment_record=record)
+    assert replaced_commit(state, only) == replaced
 
 
 def test_the_plan_of_a_promoted_commit_explains_that_a_merge_keeps_the_pause():
