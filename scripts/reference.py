@@ -250,6 +250,10 @@ The JSON reports of `plan`, `status`, `reconcile` and `teardown` give each stopp
 A command reports only the causes that it can detect. For example, `nyl status` creates no plan, so it cannot find
 `destructive`. Later releases may add causes. `nyl schema PlanReport` prints a report's JSON Schema.
 
+A unit that waits for a producer has the cause `producer`. If `nyl plan --preview` expects it to stop after that
+producer has run, `preview.cause` contains the second cause, such as `destructive`. The run may have another result if
+an input in `preview.assumed` changes.
+
 """
 
 _CODES_TEXT = """\

@@ -121,7 +121,7 @@ def command(
         detailed_exitcode=detailed_exitcode,
         concurrency=concurrency,
         preview=preview,
-        plans_waiting=not writes_json,
+        tries_forecasts=not writes_json,
         reapply=reapply,
         promotion=None if promote is None else PromotionChoice(promote, revision, state_revision),
     )

@@ -13,7 +13,7 @@ from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Explanation, Report, UnitReport
-from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, Cause, ProducerWait
+from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, Awaited, Cause, ProducerWait, Stop
 
 if TYPE_CHECKING:  # runs without policies do not import them, so results are compared by value
     from nyl.engine.model.policies import PolicyResult
@@ -31,11 +31,18 @@ def reason_text(unit: UnitReport) -> str:
     if unit.wait is None:
         return reworded(Clauses(unit.reason, unit.detail), unit.changed)
     stop = unit.forecast.stop if unit.forecast else None
+    if_unchanged = unit.wait.stop_if_unchanged
+    if if_unchanged and (stop is None or stop.cause is if_unchanged.cause):
+        if not (stays_current(unit) or runs_after_producers(unit)):
+            return _conditional_stop_text(unit, unit.wait, if_unchanged)
+        if stop is not None:
+            stop = if_unchanged  # Its text also mentions the drift or --reapply.
     if stop is None or stop.cause is Cause.APPROVAL:
-        return _wait_text(unit, unit.wait) + (", subject to its approval" if unit.needs_approval else "")
+        return _wait_text(unit, unit.wait) + _approval_clause(unit)
+    why = "a policy would deny this plan" if stop.cause is Cause.POLICY_DENIED else reworded(stop.text)
     if stays_current(unit):
-        return f"does not run after {_names(unit.wait.producers)}: {reworded(stop.text)}"
-    return f"{_wait_text(unit, unit.wait)}; {reworded(stop.text)}"
+        return f"does not run after {_names(unit.wait.producers)}: {why}"
+    return f"{_wait_text(unit, unit.wait)}; {why}"
 
 
 def detail_text(unit: UnitReport) -> str:
@@ -148,7 +155,7 @@ def runs_after_producers(unit: UnitReport) -> bool:
     """Return whether a unit that waits for its producers has work, whatever their results are."""
     if unit.wait is None or stays_current(unit):
         return False
-    if not unit.wait.has_receipt or unit.wait.repeats_test or changes_text(unit.changed):
+    if not unit.wait.has_receipt or unit.wait.has_work or unit.wait.repeats_test or changes_text(unit.changed):
         return True
     forecast = unit.forecast
     return forecast is not None and not (forecast.assumed or forecast.unknown or forecast.if_outputs_change)
@@ -210,6 +217,17 @@ def _by_verb(entries: Sequence[tuple[str, str]]) -> Iterator[str]:
     for sign, verb in _VERBS.items():
         if names := [name for mark, name in entries if mark == sign]:
             yield f"{_names(names)} {verb}"
+
+
+def _approval_clause(unit: UnitReport) -> str:
+    return ", subject to its approval" if unit.needs_approval else ""
+
+
+def _conditional_stop_text(unit: UnitReport, wait: ProducerWait, stop: Stop) -> str:
+    """Describe a unit that runs if its inputs change, and stops if they do not."""
+    if wait.reads or wait.reruns_with:
+        return f"{_wait_text(unit, wait)}{_approval_clause(unit)}; otherwise it stops: {reworded(stop.text)}"
+    return f"stops after {_names(wait.producers)} unless its own inputs change: {reworded(stop.text)}"
 
 
 def _wait_text(unit: UnitReport, wait: ProducerWait) -> str:

@@ -167,6 +167,12 @@ class ClaimGuard:
             self._set_local(replace(request.unit, claims=request.reserved))
             return request
 
+    def has_static_claims(self, unit: RenderedUnit, source_commit: str) -> bool:
+        """Return whether a unit's declaration determines its claims, whatever the values of its references are."""
+        with self._lock:
+            declared = self._declared_at(source_commit).get((self._units.environment, unit.name, unit.kind))
+        return declared is not None and declared.claims is not None
+
     def _requester(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
         """Return a unit with the claims that it has before its request."""
         identity = document.unit

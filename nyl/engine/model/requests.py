@@ -133,8 +133,8 @@ class PlanRequest(Struct, frozen=True):
     """Plan the `units` even if they are current."""
     promotion: PromotionChoice | None = None
     """Plan as if this promotion were recorded."""
-    plans_waiting: bool = False
-    """Plan the units that wait for a producer, without the other effects of `preview`."""
+    tries_forecasts: bool = False
+    """Without `preview`, still forecast the waiting units whose drivers support plans. Set unless a report is JSON."""
     base_commit: str | None = None
     """The tip of a pull request's base. An environment without a state then plans only the units that HEAD affects."""
 

@@ -143,3 +143,7 @@ class ProducerWait(Struct, frozen=True):
     has_receipt: bool = True
     repeats_test: bool = False
     """Whether the unit runs again in any case, because a direct or indirect dependency outdates its test."""
+    has_work: bool = False
+    """Whether a plan found that the unit runs even with unchanged inputs, as for a drift repair or a retry."""
+    stop_if_unchanged: Stop | None = None
+    """The stop of a drift repair or of --reapply, if a plan found one. With new inputs, the unit runs instead."""

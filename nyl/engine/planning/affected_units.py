@@ -9,15 +9,14 @@ neither needs the other plan nor can show its effect.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Set
-from contextlib import suppress
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.planning.base_branch import (
+    changed_declarations,
     fingerprint_of,
-    prepare_proposal,
+    prepare_at_commit,
     proposed_commit,
-    unit_inputs,
     units_with_changed_secrets,
 )
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -52,26 +51,6 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
         if not _is_uninitialized(invocation, prepared):
             with_state.update(required)
     return frozenset(producers.keys() - units_to_plan(producers, changed, always=with_state))
-
-
-def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection[str]:
-    """Return the units whose own spec or files a pull request changes, or all if they cannot be compared.
-
-    The result is empty outside a pull request, and for an environment that is planned at another commit.
-    """
-    if invocation.base_branch is None or not new.source.is_proposal:
-        return ()
-    workspace = invocation.workspace
-    remote = SourceRemote(workspace)
-    ref = f"refs/heads/{invocation.base_branch}"
-    with suppress(NylError):
-        base = remote.tips(ref).get(ref)
-        if not base or not remote.has_commit(base):
-            return new.order
-        if new.name in workspace.project_at(base).environments:
-            old = prepare_proposal(workspace, invocation.sources, new.name, base)
-            return changed_declarations(old, new)
-    return new.order
 
 
 def required_producers(prepared: PreparedEnvironment) -> _Producers:
@@ -118,11 +97,6 @@ def changes_setup(workspace: Workspace, base: str) -> bool:
         return _setup_differs(workspace, base)
     except NylError:
         return True
-
-
-def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
-    """Return the units of `new` that are added, or whose spec, labels or files differ."""
-    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
 
 
 def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUnit:
@@ -184,15 +158,7 @@ def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -
         return None
     if not new.source.is_proposal:
         return new  # the environment does not follow the base branch, so both deploy this commit
-    return prepare_proposal(workspace, invocation.sources, new.name, base)
-
-
-def _declaration(prepared: PreparedEnvironment, name: str) -> object:
-    """Include the fields outside the execution key, because `lockfile` or a label, say, can make a plan fail."""
-    unit = prepared.units.get(name)
-    if unit is None:
-        return None
-    return unit_inputs(prepared, name), unit.rendered.spec, unit.rendered.labels
+    return prepare_at_commit(workspace, invocation.sources, new.name, base)
 
 
 def _units_with_changed_policies(invocation: Invocation, prepared: PreparedEnvironment) -> set[str]:

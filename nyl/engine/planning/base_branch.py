@@ -4,12 +4,15 @@ A unit can differ in three ways: in its declaration and files (`unit_inputs`), i
 (`units_with_changed_secrets`), or in its fingerprint (`fingerprint_of`).
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from typing import Any
 
+from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.environment import PreparedEnvironment, SourceProjects, prepare_environment, render_environment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.promotions import Promotions
+from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.secrets_files import SecretsFile
 from nyl.engine.prepare.sources import Source
 from nyl.engine.prepare.workspace import Workspace
@@ -29,8 +32,8 @@ def proposed_commit(workspace: Workspace) -> str | None:
     return workspace.updated_merge or workspace.head
 
 
-def prepare_proposal(workspace: Workspace, sources: SourceProjects, name: str, commit: str) -> PreparedEnvironment:
-    """Prepare an environment at a commit, without checking the commit against protected refs. Raises NylError."""
+def prepare_at_commit(workspace: Workspace, sources: SourceProjects, name: str, commit: str) -> PreparedEnvironment:
+    """Prepare an environment at a pull request's commit or its base, which need not be protected. Raises NylError."""
     project = workspace.project_at(commit)
 
     def units_of(other: str) -> Mapping[str, RenderedUnit] | None:
@@ -41,6 +44,31 @@ def prepare_proposal(workspace: Workspace, sources: SourceProjects, name: str, c
     declared = workspace.worktree.environments[name]
     rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), sources)
     return prepare_environment(workspace, rendered, units_of)
+
+
+def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection[str]:
+    """Return the units whose own spec or files a pull request changes, or all if they cannot be compared.
+
+    The result is empty outside a pull request, and for an environment that is planned at another commit.
+    """
+    if invocation.base_branch is None or not new.source.is_proposal:
+        return ()
+    workspace = invocation.workspace
+    remote = SourceRemote(workspace)
+    ref = f"refs/heads/{invocation.base_branch}"
+    with suppress(NylError):
+        base = remote.tips(ref).get(ref)
+        if not base or not remote.has_commit(base):
+            return new.order
+        if new.name in workspace.project_at(base).environments:
+            old = prepare_at_commit(workspace, invocation.sources, new.name, base)
+            return changed_declarations(old, new)
+    return new.order
+
+
+def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
+    """Return the units of `new` that are added, or whose spec, labels or files differ."""
+    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
 
 
 def unit_inputs(prepared: PreparedEnvironment, name: str) -> object:
@@ -75,3 +103,11 @@ def fingerprint_of(
         own = own_inputs(invocation, prepared, slots, Promotions())
         spec, inputs = own.evaluate(prepared.units[name], values)
     return spec, inputs.fingerprint
+
+
+def _declaration(prepared: PreparedEnvironment, name: str) -> object:
+    """Include the fields outside the execution key, because `lockfile` or a label, say, can make a plan fail."""
+    unit = prepared.units.get(name)
+    if unit is None:
+        return None
+    return unit_inputs(prepared, name), unit.rendered.spec, unit.rendered.labels

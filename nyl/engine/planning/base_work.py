@@ -19,7 +19,7 @@ from nyl.engine.planning.base_branch import (
     PrepareAt,
     changed_secrets,
     fingerprint_of,
-    prepare_proposal,
+    prepare_at_commit,
     proposed_commit,
     unit_inputs,
     units_with_changed_secrets,
@@ -51,7 +51,7 @@ def with_base_work(workspace: Workspace, report: Report, base: str) -> Report:
     """Compare a plan's warnings, work and specs with those at commit `base`. An invalid base is not an error."""
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources) as sources:
-        prepare = cache(partial(prepare_proposal, workspace, sources))
+        prepare = cache(partial(prepare_at_commit, workspace, sources))
         report = with_base_warnings(invocation, report, base, prepare)
         report = _with_origins(invocation, report, base, prepare)
         sections = (_with_spec_changes(workspace, section, base) for section in report.environments)

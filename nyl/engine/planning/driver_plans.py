@@ -63,17 +63,12 @@ class Plannable(Struct, frozen=True):
     spec: Mapping[str, Any] | None = None
     """The resolved spec of an execution."""
     request_claims: Callable[["UnitExecutor"], object] | None = None
+    """Requests the claims as a run would, but only in memory. If they are rejected, `plan_unit` fails."""
     subject: "Project | DesiredUnit | None" = None
     """Selects the policies: the project of an execution, or the document of a teardown."""
-    recorded: ReceiptFacts | None = None
-    """For a teardown, the unit's last receipt."""
-    last: ReceiptFacts | None = None
-    """For an execution, the unit's last receipt."""
-
-    def reserve_claims(self, executor: "UnitExecutor") -> None:
-        """Request the claims as a run would, but only in memory. If they are refused, `plan_unit` fails."""
-        if self.request_claims is not None:
-            self.request_claims(executor)
+    receipt: ReceiptFacts | None = None
+    """The unit's last receipt."""
+    is_teardown: bool = False
 
 
 class SpooledPlan(Struct, frozen=True):
@@ -103,10 +98,8 @@ class DriverPlans(Struct, frozen=True):
             return replace(unit, detail=detail, plan_error=outcome.full_message)
         planned = load_plan(outcome)
         results = self.policies.get(unit.unit, ())
-        if self.is_denied(unit.unit):
-            unit = replace(unit, stop=Stop(Cause.POLICY_DENIED))
-        elif stop := check_change(planned, permission or Permission(), results):
-            unit = _stopped(unit, stop)
+        if stop := plan_stop(planned, permission, results):
+            unit = _with_plan_stop(unit, stop)
         unit = with_changes(unit, outcome, results)
         return replace(unit, change_digest=planned.digest, resource_values=planned.values)
 
@@ -122,7 +115,25 @@ class DriverPlans(Struct, frozen=True):
 
     def is_denied(self, unit: str) -> bool:
         """Return whether a policy denied the unit's plan."""
-        return any(each.fails(Enforcement.DENY) for each in self.policies.get(unit, ()))
+        return _is_denied(self.policies.get(unit, ()))
+
+
+def plan_stop(planned: Planned, permission: Permission | None, policies: "tuple[PolicyResult, ...]") -> Stop | None:
+    """Return why a run would not apply a plan with these policy results, or None."""
+    if _is_denied(policies):
+        return Stop(Cause.POLICY_DENIED)
+    return check_change(planned, permission or Permission(), policies)
+
+
+def combined_stop(before_plan: Stop | None, of_plan: Stop) -> Stop:
+    """Return the one stop to report for a unit whose plan stops it, and that may stop before it is planned too."""
+    # A stop that no option lifts takes precedence, because an approval of the other one would not help.
+    if before_plan is None or of_plan.lifted_by is None:
+        return of_plan
+    if before_plan.lifted_by is None:
+        return before_plan
+    # One command must lift both stops, such as --allow-teardown with --approve.
+    return replace(before_plan, lifted_by=replace(before_plan.lifted_by, approval=True))
 
 
 def policy_diagnostics(
@@ -197,7 +208,7 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
         document = desired_document(facts, unit, resolution, survey.ledger.desired_of(unit.name))
         executor.claims.request(document, Work.EXECUTION, survey.ledger, facts.source_commit)
 
-    return Plannable(unit, place, run_plan, spec, request_claims, subject=prepared.rendered.project, last=receipt)
+    return Plannable(unit, place, run_plan, spec, request_claims, subject=prepared.rendered.project, receipt=receipt)
 
 
 def plannable_teardowns(
@@ -232,7 +243,7 @@ def collect_driver_plans(
 
     with open_executor(invocation, recorded) as executor:
         outcomes = yield from _plan_changes(executor, changes)
-    teardowns = {name for name, change in changes.items() if isinstance(change.subject, DesiredUnit)}
+    teardowns = {name for name, change in changes.items() if change.is_teardown}
     return DriverPlans(
         environment, {**outcomes, **failed}, tuple(executor.warnings), executor.policy_results, teardowns
     )
@@ -255,9 +266,10 @@ def plan_unit(executor: "UnitExecutor", change: Plannable) -> PlanOutcome | Spoo
         # The document is not masked, and only the policies may read it.
         return replace(planned, document=None)
 
-    outcome = executor.work(
-        change.unit, change.place, plan_and_check, spec=change.spec, recorded=change.recorded, last=change.last
-    )
+    if change.is_teardown:
+        outcome = executor.work(change.unit, change.place, plan_and_check, recorded=change.receipt)
+    else:
+        outcome = executor.work(change.unit, change.place, plan_and_check, spec=change.spec, last=change.receipt)
     if isinstance(outcome, Failed) or not workspace.spool:
         return outcome
     text = workspace.spool.store(outcome.text)
@@ -277,22 +289,20 @@ def check_plan_cancelled(workspace: Workspace, environment: str) -> None:
         )
 
 
-def _stopped(unit: UnitReport, stop: Stop) -> UnitReport:
-    """Add the stop that a unit's plan would meet. An earlier stop comes first, unless no approval lifts this one."""
-    earlier = unit.stop
-    if unit.verdict is Action.EXECUTE:
-        unit = replace(unit, verdict=Action.AWAIT_APPROVAL)
+def _is_denied(policies: "Iterable[PolicyResult]") -> bool:
+    return any(each.fails(Enforcement.DENY) for each in policies)
+
+
+def _with_plan_stop(row: UnitReport, stop: Stop) -> UnitReport:
+    """Show in a row that the unit's plan is denied or needs an approval."""
+    row = replace(row, stop=combined_stop(row.stop, stop))
+    if stop.cause is Cause.POLICY_DENIED:
+        return row  # No approval helps, and a diagnostic explains the denial.
+    if row.verdict is Action.EXECUTE:
+        row = replace(row, verdict=Action.AWAIT_APPROVAL)
     if stop.cause is Cause.POLICY_WAIVER:
-        unit = replace(unit, detail=Clauses(unit.detail, stop.text))
-    else:
-        unit = replace(unit, reason=Clauses(unit.reason, stop.text))
-    if earlier is None or stop.lifted_by is None:
-        return replace(unit, stop=stop)
-    if earlier.lifted_by is None:
-        return unit
-    # One command must lift both stops, such as --allow-teardown with --approve.
-    options = replace(earlier.lifted_by, approval=True)
-    return replace(unit, stop=replace(earlier, lifted_by=options))
+        return replace(row, detail=Clauses(row.detail, stop.text))
+    return replace(row, reason=Clauses(row.reason, stop.text))
 
 
 def _needs_teardown_plan(workspace: Workspace, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
@@ -324,7 +334,9 @@ def _plannable_teardown(recorded: RecordedUnit | NylError, deletions: Deletions)
     # As in a run, the policies do not check a teardown again after it has removed a part of the unit.
     is_resumed = is_partly_removed(document, deletions.ledger.observed_of(unit.name))
     subject = None if is_resumed else document
-    return Plannable(unit, recorded.place, run_plan, request_claims=request, subject=subject, recorded=receipt)
+    return Plannable(
+        unit, recorded.place, run_plan, request_claims=request, subject=subject, receipt=receipt, is_teardown=True
+    )
 
 
 def _plan_changes(
@@ -332,7 +344,8 @@ def _plan_changes(
 ) -> Job[dict[str, PlanOutcome | SpooledPlan]]:
     executor.invocation.load_policies()
     for change in changes.values():
-        change.reserve_claims(executor)
+        if change.request_claims:
+            change.request_claims(executor)
     outcomes = yield from executor.in_parallel(lambda name, own: partial(plan_unit, own, changes[name]), changes)
     check_plan_cancelled(executor.invocation.workspace, executor.environment)
     return outcomes

@@ -2,9 +2,11 @@
 
 If `db` has work and `app` depends on it, the survey only finds that `app` is blocked. The `Forecaster` continues:
 
-1. `mark` finds that `app` may run, because it waits for nothing else. Every plan does this.
+1. `mark` finds that `app` may run, because it waits for nothing else. Every plan does this. It also finds
+   the work that `app` has even with unchanged inputs, such as a drift repair.
 2. `collect` passes the expected results of `db` to the resolver, which decides whether `app` runs, stops or stays
    current. The driver then makes a provisional plan, whose outputs serve the consumers of `app` in turn.
+   `--preview` does this for all units, and a plain text plan calls `try_collect`. A plain JSON plan omits this step.
 
 This module supplies facts only. A rule about whether a unit runs belongs in the resolver, where the run applies it too.
 """
@@ -23,11 +25,14 @@ from nyl.engine.model.results import (
     ForecastBasis,
     UnitReport,
 )
+from nyl.engine.model.stops import Cause, ProducerWait
 from nyl.engine.planning.driver_plans import (
     DriverPlans,
     Plannable,
     check_plan_cancelled,
+    combined_stop,
     load_plan,
+    plan_stop,
     plan_unit,
     plannable_execution,
     policy_diagnostics,
@@ -45,7 +50,6 @@ from nyl.engine.rules.execution_key import (
     rerun_dependencies,
     with_dependency_keys,
 )
-from nyl.engine.rules.permissions import Permission, check_change
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait
@@ -134,15 +138,29 @@ class Forecaster:
         if unit.name not in self.rows:
             return
         row = with_wait(self.survey, self.rows[unit.name], self._producers.awaited(unit))
+        assert row.wait is not None
         approval = unit.rendered.approval
         self.rows[unit.name] = replace(
             row,
             may_run=True,
+            wait=self._with_pending_work(unit, row.wait),
             inputs_digest=own.digest(unit, None),
             explanation=explain_own_inputs(row, self.survey.ledger, has_fingerprint=own.has_fingerprint(unit)),
             # The Action turns this into an approval, so no other stop may set it, such as an unsafe drift repair.
             needs_approval=approval is not None and not approval.destructive_only,
         )
+
+    def _with_pending_work(self, unit: CheckedUnit, wait: ProducerWait) -> ProducerWait:
+        """Add a unit's result if its inputs stay the same. This uses its receipt's key, so it runs no fingerprint."""
+        recorded = self._producers.recorded(unit.name)
+        if recorded is None:
+            return wait
+        inputs = self.survey.prepared.inputs[unit.name].record
+        unchanged = KeyedInputs(recorded.receipt.execution_key, unit.rendered.spec, inputs)
+        decision = self._resolver.foresee(unit, unchanged, reruns=False).decision
+        if decision.stop and decision.stop.cause in (Cause.UNSAFE_RERUN, Cause.DRIFTED):
+            return replace(wait, stop_if_unchanged=replace(decision.stop, text=decision.reason))
+        return replace(wait, has_work=decision.status in _RUNS)
 
     # Step 2: resolve and plan them
 
@@ -166,17 +184,20 @@ class Forecaster:
         self.warnings += policy_diagnostics(prepared.name, executor.policy_results, is_provisional=True)
 
     def try_collect(self, recorded: RecordedUnits) -> Job[None]:
-        """Forecast the units that have plans. An error is only a warning, because the user did not request them."""
-        without_plans = {name for name, unit in self.survey.prepared.units.items() if not _has_plans(unit)}
+        """Like `collect`, but skip the units whose drivers cannot plan them, such as a Command without `plan`.
+
+        An error is only a warning, because the user did not request forecasts.
+        """
+        unsupported = {name for name, unit in self.survey.prepared.units.items() if not _supports_plans(unit)}
         try:
-            yield from self.collect(recorded, without_plans)
+            yield from self.collect(recorded, unsupported)
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
             self.warnings.append(replace(error.diagnostic, severity=Severity.WARNING))
 
     def plan(self, recorded: RecordedUnits) -> None:
-        """Run `collect` outside a job."""
+        """Run `collect` outside a job. Only callers written for 0.1.0 use this, as `Previews.plan`."""
         self.invocation.interleave({recorded.environment: self.collect(recorded)})
 
     def _start(self, own: OwnInputs, name: str, executor: "UnitExecutor") -> Callable[[], None]:
@@ -189,24 +210,33 @@ class Forecaster:
         unit = self.survey.prepared.units[name]
         try:
             resolution = self._resolve(unit, own)
-            if resolution is None or not _has_plans(unit):
+            if resolution is None or not _supports_plans(unit):
                 return _no_task
-            if resolution.status not in _RUNS and not self._basis(unit).assumed:
+            # A unit that looks current runs if an assumed input changes. Its plan shows what else it would then apply.
+            may_run = resolution.status in _RUNS or bool(self._basis(unit).assumed)
+            if not may_run:
                 self._update(name, changes="", resources=(), destructions=())
                 return _no_task
             change = plannable_execution(self.survey, unit, resolution)
-            change.reserve_claims(executor)
+            if change.request_claims and self._has_known_claims(unit, executor):
+                change.request_claims(executor)
         except NylError as error:
             self._fail(name, Failed(FailureCategory.START, True, error.diagnostic.message))
             return _no_task
         return partial(self._plan_provisionally, executor, change, resolution.decision)
+
+    def _has_known_claims(self, unit: CheckedUnit, executor: "UnitExecutor") -> bool:
+        """An assumed value, such as a `backend.path`, may refer to a resource that the run will never claim."""
+        if not self._basis(unit).provisional_values:
+            return True
+        return executor.claims.has_static_claims(unit.rendered, self.survey.prepared.source.commit)
 
     def _resolve(self, unit: CheckedUnit, own: OwnInputs) -> Resolution | None:
         """Resolve a unit with its producers' expected results. Return None if one is unknown. Raises NylError."""
         values, basis = self._producers.reference_values(unit)
         self._update(unit.name, forecast=basis)
         if basis.unknown:
-            if _has_plans(unit):
+            if _supports_plans(unit):
                 self._update(unit.name, plan_error=f"no value is known yet for {', '.join(basis.unknown)}")
             return None
 
@@ -232,18 +262,23 @@ class Forecaster:
         return self._resolver.keyed(unit, spec, inputs, receipts, running)
 
     def _foresee(self, unit: CheckedUnit, keyed: KeyedInputs) -> Resolution:
-        """Return the resolver's result, and note in the unit's row how much of it is due to the producers."""
+        """Resolve a unit with and without a rerun that its producers cause, and return the result that applies."""
         without_rerun = self._resolver.foresee(unit, keyed, reruns=False)
+        with_rerun = self._resolver.foresee(unit, keyed, reruns=True)
         has_own_work = without_rerun.status in _RUNS
         # A new unit has no resources to destroy, so its work stays with that of its producers.
         if has_own_work and self._producers.recorded(unit.name):
-            self._update_basis(unit, independent_of=self._producers.unrelated(unit, keyed.spec))
+            self._update_basis(unit, independent_of=self._producers.without_effect_on_key(unit, keyed.spec))
         if self._will_rerun(unit, keyed.spec):
-            return self._resolver.foresee(unit, keyed, reruns=True)
-        if not has_own_work and self._producers.reads_changing_outputs(unit):
+            return with_rerun
+        if has_own_work:
+            return without_rerun
+        if self._producers.reads_changing_outputs(unit):
             self._update_basis(unit, if_outputs_change=True)
-            return self._resolver.foresee(unit, keyed, reruns=True)
-        return without_rerun
+            return with_rerun
+        # If an assumed input changes, the unit runs after all, and `when: destructive` applies to its plan.
+        decision = replace(without_rerun.decision, limit=with_rerun.decision.limit)
+        return replace(without_rerun, decision=decision)
 
     def _will_rerun(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> bool:
         """Return whether the producers' executions run a unit again, whatever their outputs are."""
@@ -279,8 +314,9 @@ class Forecaster:
             self._update(unit.name, resource_values=planned.values)
 
         assumed = self._basis(unit).assumed
-        stop = decision.stop or check_change(planned, decision.limit or Permission())
-        self._update_basis(unit, assumed=(*assumed, *planned.assumed), stop=stop)
+        self._update_basis(unit, assumed=(*assumed, *planned.assumed))
+        if stop := plan_stop(planned, decision.limit, policies):
+            self._update_basis(unit, stop=combined_stop(decision.stop, stop))
         if decision.status not in _RUNS:
             return
         if assumed or self._producers.reads_changing_outputs(unit):
@@ -329,7 +365,7 @@ def _no_task() -> None:
     """The task of a unit that needs no driver plan."""
 
 
-def _has_plans(unit: CheckedUnit) -> bool:
+def _supports_plans(unit: CheckedUnit) -> bool:
     return Capability.PLAN in unit.driver.capabilities(unit.rendered.spec)
 
 

@@ -67,7 +67,7 @@ class ModuleChecks:
         """Return the errors that no producer could fix. Outside a pull request, there are none."""
         if not unplanned:
             return {}
-        from nyl.engine.planning.affected_units import edited_units
+        from nyl.engine.planning.base_branch import edited_units
 
         prepared = self._survey.prepared
         edited = edited_units(executor.invocation, prepared)

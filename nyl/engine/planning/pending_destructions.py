@@ -15,7 +15,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
 from nyl.engine.planning.affected_units import required_producers, units_to_plan
-from nyl.engine.planning.base_branch import prepare_proposal, units_with_changed_secrets
+from nyl.engine.planning.base_branch import prepare_at_commit, units_with_changed_secrets
 from nyl.engine.planning.planner import Planner
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
@@ -72,7 +72,7 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
     old_addresses = {}
     for section in sections:
         name = section.environment
-        old = prepare_proposal(workspace, invocation.sources, name, str(section.base_source))
+        old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
         versions[name] = old
         # The base's plan would get the pull request's secrets, and appear to cause their effect.
         plannable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
@@ -133,5 +133,5 @@ def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitR
 
 def _as_merged(invocation: Invocation, section: EnvironmentReport, row: UnitReport) -> tuple[ResourceChange, ...]:
     """Restore the marks that `with_added_types` removed. A replacement that becomes routine will not keep waiting."""
-    new = prepare_proposal(invocation.workspace, invocation.sources, section.environment, str(section.source))
+    new = prepare_at_commit(invocation.workspace, invocation.sources, section.environment, str(section.source))
     return with_routine(row.resources or (), routine_types(new.units[row.unit].rendered.spec))

@@ -75,7 +75,8 @@ def survey_diagnostics(
     # A printed fix must deploy the same version as this plan.
     options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
     yield from survey.warnings
-    yield from _stop_warnings(survey, units, options)
+    yield from _newer_commit_warnings(prepared.name, units)
+    yield from _stuck_unit_warnings(survey, units, options)
     if survey.leaving:
         yield from rename_warnings(survey.ledger, survey.leaving)
         yield from preview_warnings(prepared.name, survey.deletions)
@@ -144,12 +145,18 @@ def undeclared_root_warnings(invocation: Invocation, request: PlanRequest) -> It
         yield from missing_unit_warnings(workspace, workspace.partial_project_at(commit), tree, units)
 
 
-def _stop_warnings(survey: Survey, units: Sequence[UnitReport], options: RunOptions) -> Iterator[Diagnostic]:
-    """Give the next step for each unit that an approval of this plan would not start."""
-    name = survey.prepared.name
+def _newer_commit_warnings(environment: str, units: Iterable[UnitReport]) -> Iterator[Diagnostic]:
     for row in units:
         if row.stop and row.stop.cause is Cause.NEWER_COMMIT:
-            yield tip_warning(name, Sentence(f"unit {row.unit} will not run: ", row.stop.text), row.unit)
+            yield tip_warning(environment, Sentence(f"unit {row.unit} will not run: ", row.stop.text), row.unit)
+
+
+def _stuck_unit_warnings(survey: Survey, units: Sequence[UnitReport], options: RunOptions) -> Iterator[Diagnostic]:
+    """Give the next step, such as `nyl recover`, for the units that the survey found stuck.
+
+    A stop that only a forecast predicts gets no next step. The unit's row explains it.
+    """
+    name = survey.prepared.name
     stuck = [row for row in units if row.verdict in (Action.BLOCKED, Action.HELD)]
     restored = [row.unit for row in stuck if survey.deletions.overrides_declaration(row.unit)]
     conditions = condition_warnings(name, stuck, restored, survey.prepared.declared_source)

@@ -3,6 +3,12 @@
 Start at `Planner._section`, which plans one environment. It surveys the units as a run would, builds a row for each,
 adds the drivers' plans and the forecasts, and then the diagnostics. Each environment is a `Job`: a generator that
 yields while it waits for a driver, so that other environments can continue.
+
+The options determine which waiting units get a forecast:
+
+* `nyl plan --preview` forecasts all of them. It also plans environments without a state, and finds removed ones.
+* A text or Markdown plan forecasts those whose drivers support plans (`PlanRequest.tries_forecasts`).
+* A JSON plan without `--preview` forecasts none, because `reconcile --plan` would permit the changes in a forecast.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
@@ -272,7 +278,7 @@ class Planner(Struct, dict=True):
         forecaster.mark(plans)
         if self.request.preview:
             yield from forecaster.collect(recorded)
-        elif self.request.plans_waiting:
+        elif self.request.tries_forecasts:
             yield from forecaster.try_collect(recorded)
         return tuple(forecaster.rows.values()), (*plans.diagnostics, *forecaster.warnings)
 

@@ -186,8 +186,11 @@ class ProducerForecasts:
             forecast = self._expected(address)
             if forecast is None:
                 return False
-            if address in attested_externally and not forecast.assumed:
-                return False  # The producer's new receipt needs `nyl attest` first.
+            # A new receipt needs `nyl attest` first. However, a producer whose forecast is only assumed may turn out
+            # to have no work, and then keeps its attestations.
+            may_keep_receipt = forecast.assumed
+            if address in attested_externally and not may_keep_receipt:
+                return False
         return bool(awaited)
 
     def inputs_may_change(self, unit: CheckedUnit) -> bool:
@@ -237,14 +240,18 @@ class ProducerForecasts:
         declared = [address for address in unit.rendered.depends_on if address not in unit.rendered.inferred]
         return any(self.of(unit, address).runs for address in (*declared, *self._followed(unit)))
 
-    def unrelated(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> frozenset[UnitAddress]:
-        """Return the producers whose work changes nothing in a unit's expected execution key."""
-        related = rerun_dependencies(spec)
+    def without_effect_on_key(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> frozenset[UnitAddress]:
+        """Return the producers whose work does not change a unit's expected execution key.
+
+        If `app` reads `host` from `db`, and the plan of `db` keeps that value, `db` is one of them. A pull request that
+        edits only `db` then does not cause, and must not approve, the work of `app`.
+        """
+        affecting = rerun_dependencies(spec)
         for reference in unit.references:
             if _changes_value(self.of(unit, reference.producer), reference):
-                related.append(reference.producer)
+                affecting.append(reference.producer)
         producers = frozenset(map(self._absolute, self._producers(unit)))
-        return producers.difference(map(self._absolute, related))
+        return producers.difference(map(self._absolute, affecting))
 
     def _followed(self, unit: CheckedUnit) -> list[UnitAddress]:
         """Return the producers whose resources a unit reads, except those that it does not wait for."""

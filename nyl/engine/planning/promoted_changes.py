@@ -18,10 +18,10 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
 from nyl.engine.model.results import Report
-from nyl.engine.planning.affected_units import changed_declarations
 from nyl.engine.planning.base_branch import (
+    changed_declarations,
     fingerprint_of,
-    prepare_proposal,
+    prepare_at_commit,
     proposed_commit,
     units_with_changed_secrets,
 )
@@ -165,10 +165,10 @@ class UnitChanges:
         """Return an environment at the base, unless it is new, and in the pull request."""
         workspace = self._workspace
         sources = self._invocation.sources
-        new = prepare_proposal(workspace, sources, name, self._commit)
+        new = prepare_at_commit(workspace, sources, name, self._commit)
         if name not in workspace.project_at(self._base).environments:
             return None, new
-        return prepare_proposal(workspace, sources, name, self._base), new
+        return prepare_at_commit(workspace, sources, name, self._base), new
 
     def _find_edited(self, environment: str) -> set[str]:
         """Return the units that are added or removed, or have other files or another spec."""

@@ -2,6 +2,8 @@
 
 `plan_pull_request` also serves a merge queue and `nyl plan --base`. `compare_with_base` follows it for an open pull
 request, whose comment decides which destructions the merge approves.
+
+Only a request with a `base_commit` is limited to the affected units. `nyl plan --base` has none, so it plans all units.
 """
 
 import shlex

@@ -202,7 +202,8 @@ def change_summary(unit: UnitReport) -> str:
         return "**not planned**"
     if unit.resources:
         return _resource_counts(unit.resources) + provisional_label(unit)
-    if unit.changes is None:
+    stops_before_plan = stays_current(unit) and unit.forecast is not None and unit.forecast.stop is not None
+    if unit.changes is None or stops_before_plan:
         return ""
     return _without_resource_actions(unit) + provisional_label(unit)
 

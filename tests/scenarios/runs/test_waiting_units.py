@@ -9,6 +9,7 @@ from tests.support.predictions import disagreements, plan_arguments, rows
 from tests.support.worlds.declarations import from_unit, resource
 
 DESTRUCTIVE = {"mode": "manual", "when": "destructive"}
+READER = {"plan": "echo change", "values": {"host": from_unit("db", "host")}}
 
 
 def script(world, **spec):
@@ -19,7 +20,7 @@ def module(world, name="app", value=1, trigger=1, **spec):
     tools.tofu()
     data = {"input": value, "triggers_replace": trigger}
     text = json.dumps({"terraform": {"backend": {"local": {}}}, "resource": {"terraform_data": {"disk": data}}})
-    spec |= {"source": {"path": name}, "backend": {"path": f"{world.tmp}/app.tfstate"}, "dependsOn": ["db"]}
+    spec = {"source": {"path": name}, "backend": {"path": f"{world.tmp}/app.tfstate"}, "dependsOn": ["db"]} | spec
     world.write(f"{name}/main.tf.json", text)
     return world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, spec))
 
@@ -169,7 +170,7 @@ def test_a_run_matches_its_plan(project, situation, producer):
 @pytest.mark.parametrize(
     ("situation", "reason"),
     [
-        (drifted_and_unsafe, "runs after `db`; it is not safe to run again without an approval"),
+        (drifted_and_unsafe, "runs after `db`; drifted"),
         (drifted_without_repair, "does not run after `db`: drifted"),
     ],
 )
@@ -182,6 +183,71 @@ def test_the_text_and_the_comment_explain_a_stop(project, situation, reason):
 
     assert reason in plan.stdout
     assert reason in comment.read_text()
+    assert "no changes (provisional)" not in comment.read_text()
+
+
+@pytest.mark.parametrize(
+    ("situation", "reason"),
+    [
+        (drifted, "runs after `db`\n"),
+        (drifted_and_unsafe, "stops after `db` unless its own inputs change: drifted"),
+        (untouched, "`dependsOn` repeats a unit only with `rerun: true`"),
+    ],
+)
+def test_a_plain_plan_predicts_a_script_without_a_plan_step(project, situation, reason):
+    situation(project)
+    change_producer(project).commit()
+
+    assert reason in project.nyl("plan", "-e", "dev", exits=2).stdout
+
+
+@pytest.mark.parametrize(
+    ("repair", "idempotent", "reason"),
+    [
+        ("converge", True, "runs after `db`\n"),
+        ("converge", False, "runs after `db` if its outputs change; otherwise it stops: drifted"),
+        ("manual", True, "runs after `db` if its outputs change; otherwise it stops: drifted"),
+    ],
+)
+def test_an_assumed_input_matters_only_if_the_drift_repair_stops(project, repair, idempotent, reason):
+    project.environment(driftRepair=repair).unit("db", writes={"host": "a"})
+    drift(project, idempotent=idempotent, **READER)
+    project.unit("db", writes={"host": "b"}).commit()
+
+    assert reason in project.nyl("plan", "-e", "dev", exits=2).stdout
+
+
+def test_a_destructive_plan_is_announced_for_a_unit_that_may_run(project):
+    deploy(script(project.unit("db", writes={"host": "a"}), **READER))
+    script(project.unit("db", writes={"host": "b"}), approval=DESTRUCTIVE, **READER).commit()
+
+    app = rows(project.plan("--preview", exits=2).json)["dev/app"]
+
+    assert (app["preview"]["unchanged"], app["preview"]["cause"]) == (True, "destructive")
+    assert "needsApproval" not in app
+
+
+@pytest.mark.parametrize(("enforcement", "cause"), [("deny", "policy-denied"), ("approval", "policy-waiver")])
+def test_a_forecast_has_the_cause_of_a_failed_policy(project, enforcement, cause):
+    policy = resource("gitops.nyl/v1", "Policy", "never", {"command": "false", "enforcement": enforcement})
+    module(project).write("policy.yaml", policy).commit()
+
+    app = rows(project.plan("--preview", exits=2).json)["dev/app"]
+
+    assert app["preview"]["cause"] == cause
+    assert "needsApproval" not in app
+
+
+def test_an_assumed_value_causes_no_conflict_but_hides_no_static_one(project):
+    deploy(module(project.unit("db", writes={"path": f"{project.tmp}/app.tfstate"})))
+    project.unit("db", writes={"path": f"{project.tmp}/green.tfstate"})
+    module(project, "green", backend={"path": from_unit("db", "path")})
+    module(project, "copy", env={"values": {"UNUSED": from_unit("db", "path")}}).commit()
+
+    plan = project.plan("--preview", exits=2).json
+
+    assert "planError" not in rows(plan)["dev/green"]
+    assert "dev/app owns it" in rows(plan)["dev/copy"]["planError"]
 
 
 def test_a_forward_only_unit_with_lost_history_still_gets_a_plan(project):
