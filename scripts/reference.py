@@ -252,7 +252,7 @@ A command reports only the causes that it can detect. For example, `nyl status` 
 
 A unit that waits for a producer has the cause `producer`. If `nyl plan --preview` expects it to stop after that
 producer has run, `preview.cause` contains the second cause, such as `destructive`. The run may have another result if
-an input in `preview.assumed` changes.
+an input in `preview.assumed` changes. With `preview.unchanged`, a cause from the unit's plan applies only in that case.
 
 """
 

@@ -13,11 +13,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
 from nyl.core.structs import replace
 from nyl.engine.discovery.missing_units import missing_unit_warnings
 from nyl.engine.model.results import Report
-from nyl.engine.planning.base_branch import (
-    PrepareAt,
-    changed_secrets,
-    proposed_commit,
-)
+from nyl.engine.planning.base_branch import PrepareAt, changed_secrets, proposed_commit
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.remotes import SourceRemote

@@ -1,16 +1,14 @@
-"""Explain how a unit's inputs differ from those of its receipt, for `nyl plan --explain` and for comments."""
+"""Explain how a unit's inputs differ from those of its receipt.
+
+Every plan explains the waiting units that may run. Other units are explained for `--explain` and for comments.
+"""
 
 from nyl.core.sentences import phrased
 from nyl.core.structs import replace
-from nyl.engine.model.results import (
-    Explanation,
-    UnitReport,
-)
+from nyl.engine.model.results import Explanation, UnitReport
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.resolution.resolver import Resolution
-from nyl.engine.rules.execution_key import (
-    changed_inputs,
-)
+from nyl.engine.rules.execution_key import changed_inputs
 from nyl.engine.rules.ledger import Ledger
 
 OUTSIDE = Explanation(other=("the unit is no longer part of the environment and has no new inputs to compare",))

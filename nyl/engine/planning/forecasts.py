@@ -20,11 +20,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.process.cancellation import Job
 from nyl.core.sentences import Sentence
 from nyl.core.structs import replace
-from nyl.engine.model.results import (
-    Action,
-    ForecastBasis,
-    UnitReport,
-)
+from nyl.engine.model.results import Action, ForecastBasis, UnitReport
 from nyl.engine.model.stops import Cause, ProducerWait
 from nyl.engine.planning.driver_plans import (
     DriverPlans,
@@ -46,10 +42,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit, recovery_policy
 from nyl.engine.resolution.resolver import KeyedInputs, Resolution
 from nyl.engine.rules.decision import Decision, DecisionStatus, decide_unevaluated, kept_reason
-from nyl.engine.rules.execution_key import (
-    rerun_dependencies,
-    with_dependency_keys,
-)
+from nyl.engine.rules.execution_key import rerun_dependencies, with_dependency_keys
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import with_wait

@@ -12,10 +12,7 @@ from typing import TYPE_CHECKING, Any
 from nyl.core import pointers
 from nyl.core.process.cancellation import Job
 from nyl.core.structs import replace
-from nyl.engine.model.results import (
-    Action,
-    UnitReport,
-)
+from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.prepare.checkouts import plan_checkouts
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.units import CheckedUnit, is_terraform

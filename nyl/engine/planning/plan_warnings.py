@@ -11,13 +11,8 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.execution.unit_reports import condition_warnings
-from nyl.engine.model.requests import (
-    PlanRequest,
-)
-from nyl.engine.model.results import (
-    Action,
-    UnitReport,
-)
+from nyl.engine.model.requests import PlanRequest
+from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.planning.driver_plans import EXECUTIONS
 from nyl.engine.prepare.environment import PreparedEnvironment
@@ -28,11 +23,7 @@ from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.validation import unused_path_warnings
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.leaving import leaving_warning
-from nyl.engine.removal.teardown_warnings import (
-    preview_warnings,
-    rename_warnings,
-    with_rename_fixes,
-)
+from nyl.engine.removal.teardown_warnings import preview_warnings, rename_warnings, with_rename_fixes
 from nyl.engine.resolution.source_checks import undone_hotfix
 from nyl.engine.rules.ancestry import tip_warning, with_invalid_tip_fix
 from nyl.engine.rules.conditions import former_incarnation_warnings

@@ -7,8 +7,8 @@ yields while it waits for a driver, so that other environments can continue.
 The options determine which waiting units get a forecast:
 
 * `nyl plan --preview` forecasts all of them. It also plans environments without a state, and finds removed ones.
-* A text or Markdown plan forecasts those whose drivers support plans (`PlanRequest.tries_forecasts`).
-* A JSON plan without `--preview` forecasts none, because `reconcile --plan` would permit the changes in a forecast.
+* Without `--preview`, a plan forecasts those whose drivers support plans (`PlanRequest.tries_forecasts`).
+* If that plan also writes JSON, it forecasts none, because `reconcile --plan` would permit the changes in a forecast.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
@@ -26,11 +26,7 @@ from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.engine.execution.unit_reports import plan_verdict
 from nyl.engine.model.events import Step
-from nyl.engine.model.requests import (
-    PlanRequest,
-    check_unit_names,
-    units_by_environment,
-)
+from nyl.engine.model.requests import PlanRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Shipment, UnitReport
 from nyl.engine.model.stops import Awaited
 from nyl.engine.planning.driver_plans import EXECUTIONS, collect_driver_plans, plannable_executions, plannable_teardowns

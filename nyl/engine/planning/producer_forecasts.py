@@ -19,16 +19,11 @@ from nyl.core.pointers import field_path
 from nyl.core.sentences import phrased
 from nyl.core.structs import replace
 from nyl.engine.model.references import Reference
-from nyl.engine.model.results import (
-    ForecastBasis,
-)
+from nyl.engine.model.results import ForecastBasis
 from nyl.engine.prepare.units import CheckedUnit, is_terraform
 from nyl.engine.resolution.producers import ProducerReceipt, Unavailable
 from nyl.engine.rules.decision import Decision
-from nyl.engine.rules.execution_key import (
-    outputs_run,
-    rerun_dependencies,
-)
+from nyl.engine.rules.execution_key import outputs_run, rerun_dependencies
 from nyl.engine.rules.readers import is_recorded_state, new_replacement, read_producers
 from nyl.engine.run.survey import Survey
 from nyl.project.units import UnitAddress

@@ -16,15 +16,9 @@ from nyl.core.structs import replace
 from nyl.engine.execution.agenda import RunOutcome
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.model.events import Step
-from nyl.engine.model.requests import (
-    Selection,
-    units_by_environment,
-)
+from nyl.engine.model.requests import Selection, units_by_environment
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, UnitReport
-from nyl.engine.planning.driver_plans import (
-    collect_driver_plans,
-    plannable_teardowns,
-)
+from nyl.engine.planning.driver_plans import collect_driver_plans, plannable_teardowns
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.recorded_units import RecordedUnits
 from nyl.engine.prepare.sources import Source
@@ -32,22 +26,12 @@ from nyl.engine.prepare.states import selected_environments
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.teardown_reports import Deletions, planned_deletions
 from nyl.engine.removal.teardown_requests import apply_protections, request_teardown, requested_units
-from nyl.engine.removal.teardown_warnings import (
-    request_warnings,
-    waiting_warnings,
-    without_refused,
-)
+from nyl.engine.removal.teardown_warnings import request_warnings, waiting_warnings, without_refused
 from nyl.engine.removal.teardowns import LifecycleWork, lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import redeploy_command
-from nyl.engine.rules.teardown import (
-    Permissions,
-    TeardownIntent,
-    owned_kinds,
-    queued_deletions,
-    rejected_teardowns,
-)
+from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, queued_deletions, rejected_teardowns
 from nyl.project.resources import Enforcement, Environment
 from nyl.state.model.documents import TeardownRequested
 
