@@ -21,7 +21,7 @@ def detail_lines(report: Report) -> Iterator[str]:
     is_piped = terminal_width() is None
     recovers = report.operation == "recover"
     if recovers and not is_piped:
-        for sentence in _recovery(report):
+        for sentence in recovery_sentences(report):
             yield from wrapped(sentence, "  ", "    ")
         return
     for name, value in report.details.items():
@@ -76,7 +76,8 @@ def _value_text(value: Any) -> str:
     return "none" if value is None else str(value)
 
 
-def _recovery(report: Report) -> Iterator[str]:
+def recovery_sentences(report: Report) -> Iterator[str]:
+    """Say what `nyl recover` did, and how to continue."""
     details = report.details
     if not details:
         return

@@ -81,7 +81,15 @@ def _plan_outcome(report: Report, command: str | None, options: Sequence[str]) -
         return _summary(headline, "yellow", "Set the variables that the skipped policies need, then plan again.", alert)
     permissions = list(_permissions(sections, command))
     line = " ".join([f"nyl {command} {_selected(sections)}", *map(shlex.quote, options)])
-    return _summary(headline, None, "", alert) + _apply_advice(sections, line, permissions)
+    return _summary(headline, None, _rename_advice(sections), alert) + _apply_advice(sections, line, permissions)
+
+
+def _rename_advice(sections: Sequence[EnvironmentReport]) -> str:
+    """A rename can only be declared before the new unit runs, so this precedes the command that would run it."""
+    warnings = (each for section in sections if section.leaving for each in section.diagnostics)
+    if any(each.code is Code.UNIT_MOVED for each in warnings):
+        return f"If you renamed a unit, first follow the fix for {Code.UNIT_MOVED.value}, and plan again."
+    return ""
 
 
 def _apply_advice(sections: Sequence[EnvironmentReport], line: str, permissions: Sequence[str]) -> str:

@@ -14,6 +14,8 @@ from nyl.report.summaries import result_summary
 from nyl.report.terminal_layout import terminal_chunks
 from nyl.report.text import report_text
 from tests.report.builders import NEW, reconciled, section, unit, warning
+from tests.support.manual import run_script
+from tests.support.worlds.world import World
 
 
 def test_only_a_pipe_calls_a_removed_unit_released() -> None:
@@ -61,3 +63,21 @@ def test_json_messages_are_reworded_only_for_annotations(tmp_path: Path, environ
     emit(report, Form.TEXT, [Target(file)], environ=environ)
     assert f'"message": "web waits: {quoted}"' in file.read_text()
     assert '"reason": "no receipt"' in file.read_text()
+
+
+@pytest.mark.slow
+def test_a_piped_recovery_gives_the_next_step_on_stderr(tmp_path: Path) -> None:
+    world = World(tmp_path)
+    world.environment().unit("app", script="exit 1").initialise().reconcile(exits=3)
+    ended = world.nyl("recover", "-e", "dev", "--unit", "app", "--retry", "--reason", "Fixed")
+    assert "run `nyl reconcile -e dev` to continue" in ended.stderr
+    assert "to continue" not in ended.stdout
+
+
+@pytest.mark.slow
+def test_a_plan_mentions_a_likely_rename_before_its_command(tmp_path: Path) -> None:
+    world = World(tmp_path)
+    world.environment().unit("web", script="echo deploy", teardown=["true"]).initialise().reconcile()
+    world.remove("units/web.yaml").unit("site", script="echo deploy", teardown=["true"]).commit()
+    shown = run_script("nyl plan -e dev || true", world.project, world.environ)
+    assert "nyl reconcile" in shown.partition("If you renamed a unit")[2]

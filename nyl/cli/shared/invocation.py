@@ -38,7 +38,7 @@ from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
-from nyl.report.terminal import formatting_for, lines
+from nyl.report.terminal import formatting_for, lines, one_line
 from nyl.report.text import report_chunks, without_streamed_output
 
 if TYPE_CHECKING:
@@ -193,6 +193,8 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
         _log_summary(report)
     elif view.form is Form.TEXT and kind is ReportKind.STATUS:
         _log_rollbacks(report)
+    elif view.form is Form.TEXT and report.operation == "recover" and "NYL_ACTION_OPERATION" not in environ:
+        _log_recovery(report)
 
 
 def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -> Exit:
@@ -300,6 +302,16 @@ def _log_summary(report: Report) -> None:
 
     if summary := result_summary(report, with_advice=False):
         write_err(f"\n{summary}")
+
+
+def _log_recovery(report: Report) -> None:
+    """Explain the records that a piped `nyl recover` prints. A terminal has these sentences in their place."""
+    if stdout_is_a_terminal():
+        return
+    from nyl.report.operations import recovery_sentences
+
+    for sentence in recovery_sentences(report):
+        write_err(f"{one_line(sentence)}\n")
 
 
 def _has_incident(report: Report) -> bool:

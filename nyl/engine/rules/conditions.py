@@ -150,6 +150,9 @@ def _held_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
     reason = f" ({stop.hold_reason})" if stop.hold_reason else ""
     message = Sentence(f"unit {unit.unit} of {environment} is held", reason, ": ", pending or "no changes are pending")
     fix = Sentence("lift the hold with ", command("resume", environment, unit=unit.unit))
+    if pending:
+        # Otherwise the next run applies the deletions that the hold has prevented.
+        fix = Sentence("if you held it for a rollback, first merge or promote the fix; ", fix)
     return Diagnostic(Code.UNIT_HELD, message, fix, Severity.WARNING, environment, unit.unit)
 
 
