@@ -99,7 +99,8 @@ def recovery_sentences(report: Report) -> Iterator[str]:
     if "released" in details and "runs" in details:
         yield f"Released {details['released']}."
     elif not (details.keys() & _STATE_COMMITS):
-        yield "There was nothing to recover."
+        yield "There was no interrupted run to recover."
+        yield f"If a unit has failed, run {command('status', environment)} to see how to retry it."
     elif uncertain:
         yield f"Run {command('status', environment)} to see how to continue."
     else:

@@ -9,6 +9,9 @@ The options determine which waiting units get a forecast:
 * `nyl plan --preview` forecasts all of them. It also plans environments without a state, and finds removed ones.
 * Without `--preview`, a plan forecasts those whose drivers support plans (`PlanRequest.tries_forecasts`).
 * If that plan also writes JSON, it forecasts none, because `reconcile --plan` would permit the changes in a forecast.
+
+The Action passes `--preview` by default. The pre-push hook (`commands/push_plans.py`) and `pending_destructions` also
+use the `Planner`, with requests of their own.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set

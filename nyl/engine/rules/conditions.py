@@ -152,7 +152,8 @@ def _held_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
     fix = Sentence("lift the hold with ", command("resume", environment, unit=unit.unit))
     if pending:
         # Otherwise the next run applies the deletions that the hold has prevented.
-        fix = Sentence("if you held it for a rollback, first merge or promote the fix; ", fix)
+        first = f"first merge the fix, and promote it if {environment} receives promotions"
+        fix = Sentence(f"if you held it for a rollback, {first}; ", fix)
     return Diagnostic(Code.UNIT_HELD, message, fix, Severity.WARNING, environment, unit.unit)
 
 
