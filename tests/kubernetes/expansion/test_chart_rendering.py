@@ -209,7 +209,7 @@ def test_only_executed_calls_cause_repeat_renders(
     with patch.object(Helm, "offline", autospec=True, side_effect=Helm.offline) as helm:
         manifests = expand(tmp_path, files, helm_chart("web"), helm_version=version).manifests
     assert [manifest.value["data"]["text"] for manifest in manifests] == [rendered, rendered]
-    assert helm.call_count == calls
+    assert [call.args[1][0] for call in helm.call_args_list] == ["version", *["template"] * calls]
 
 
 @pytest.mark.tools
@@ -249,8 +249,9 @@ def test_a_remote_schema_is_skipped_with_a_warning_that_is_cached(tmp_path: Path
     assert sorted(manifest.value["data"]["text"] for manifest in cold.manifests) == ["a", "b"]
     [warning] = cold.warnings
     assert "without validating its values" in warning.message
-    with patch.object(Helm, "offline", side_effect=AssertionError):
+    with patch.object(Helm, "offline", autospec=True, side_effect=Helm.offline) as helm:
         assert expand(tmp_path, files, helm_chart("web"), helm_version=version) == cold
+    assert [call.args[1] for call in helm.call_args_list] == [["version"]]
 
 
 @pytest.mark.tools
