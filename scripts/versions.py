@@ -10,6 +10,7 @@ COMMITS = {
     "0.5.0": "038d88e245207bce3e7b3065ae22dc652b5985e4",
     "0.6.0": "abf23e586d64f86b7c8a975161dee46962bff1d5",
     "0.7.0": "bd77ceab60bea8546d4a9aa6242730d9909b3506",
+    "0.8.0": "9d59b77ea84a7872beb39a56c802f4b29e452130",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""
