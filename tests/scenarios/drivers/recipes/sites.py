@@ -14,6 +14,7 @@ PLAYBOOK = """
   gather_facts: false
   tasks:
     - template: {src: index.html.j2, dest: '{{ root }}/index.html'}
+      diff: true
 """
 SMOKE_TEST = """
 import os
