@@ -12,6 +12,7 @@ from nyl.units.outcomes import Failed, Succeeded
 from nyl.units.terraform.binary import TerraformError
 from nyl.units.terraform.changes import (
     JSON_HOOKS,
+    Change,
     ModuleDeclarations,
     PlanUnreadable,
     cache_declarations,
@@ -392,3 +393,50 @@ def test_only_opentofu_reads_declarations_from_tofu_files(either: Module) -> Non
     either.declare(size="integer")
     either.apply(size=1)
     assert either.state.exists() == (either.driver.program == "terraform")
+
+
+NOON = "2030-01-01T12:00:00Z"
+LATER = "2030-01-01T12:05:00Z"
+
+
+def planned_at(time: str | None, after: Any, before: Any = "old", **parts: Any) -> Change:
+    """Read a plan that sets an attribute and an output to `after`."""
+    change = {"actions": ["update"], "before": {"input": before, "size": 1}, "after": {"input": after, "size": 2}}
+    changes = {"resource_changes": [{"address": "a.b", "change": change}], "output_changes": {"all": change}}
+    return read_plan(PLAN | changes | parts | {"timestamp": time}, destroy=False).change
+
+
+@pytest.mark.parametrize("value", [str, "deployed at {}".format, lambda time: [{"tags": {"at": time}}, 1]])
+def test_a_plans_own_time_changes_neither_its_digest_nor_its_values(value: Callable[[str], Any]) -> None:
+    assert planned_at(NOON, value(NOON)) == planned_at(LATER, value(LATER))
+
+
+def test_a_plans_own_time_in_an_action_does_not_change_its_digest() -> None:
+    first, second = (
+        planned_at(time, "new", action_invocations=[{"address": "action.a.b", "config_values": {"at": time}}])
+        for time in (NOON, LATER)
+    )
+    assert first == second
+
+
+@pytest.mark.parametrize("other", [f"v2 {LATER}", f"v1 {NOON}", "v1 plantimestamp()"])
+def test_any_other_difference_next_to_the_time_changes_the_digest(other: str) -> None:
+    assert planned_at(NOON, f"v1 {NOON}").digest != planned_at(LATER, other).digest
+
+
+@pytest.mark.parametrize(
+    "plan",
+    [
+        {"after": "new", "before": NOON},
+        {"after": NOON, "before": NOON},
+        {"after": NOON, "variables": {"expires": {"value": NOON}}},
+        {"after": NOON, "configuration": {"root_module": {"variables": {"expires": {"default": NOON}}}}},
+    ],
+)
+def test_a_stable_value_that_equals_the_plans_time_keeps_its_digest(plan: dict[str, Any]) -> None:
+    assert planned_at(NOON, **plan) == planned_at(LATER, **plan) == planned_at(None, **plan)
+
+
+def test_an_output_with_the_plans_time_is_known_only_after_the_apply() -> None:
+    assert planned_at(NOON, NOON).outputs == {}
+    assert planned_at(NOON, LATER).outputs == {"all": {"input": LATER, "size": 2}}
