@@ -1,6 +1,7 @@
 """The files of a rendered Release, and their unique, portable paths relative to the target's prefix."""
 
 import hashlib
+import io
 import re
 from collections.abc import Mapping
 from functools import lru_cache
@@ -61,6 +62,12 @@ class RenderedRelease(Struct, frozen=True):
     """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
     tools: tuple[str, ...] = ()
     """The programs whose versions affect the result."""
+
+    def has_contents(self, bodies: bytes) -> bool:
+        """Check whether `bodies` contains these files, one after another."""
+        stream = io.BytesIO(bodies)
+        digests = [hashlib.sha256(stream.read(size)).hexdigest() for size in self.sizes]
+        return digests == [facts.sha256 for facts in self.files.values()]
 
 
 def manifest_path(identity: ObjectIdentity) -> str:

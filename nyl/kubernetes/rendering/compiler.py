@@ -132,7 +132,8 @@ class CompiledReleases:
         if address not in self._bodies:
             job = self._jobs[address]
             cached = self._cache.bodies(job.key)
-            if cached is None:
+            # A render of another commit may have replaced the entry, because the key does not cover file contents.
+            if cached is None or not self._releases[address].has_contents(cached):
                 self._render([job])
             else:
                 self._bodies[address] = cached

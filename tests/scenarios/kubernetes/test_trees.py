@@ -238,6 +238,18 @@ def test_a_comparison_is_written_as_a_comment(world: TreeWorld) -> None:
     assert (world.tmp / "report.md").read_text().startswith("## Tree of `prod`: 4 added")
 
 
+def test_a_cached_base_keeps_its_contents_when_an_included_file_is_edited(world: TreeWorld) -> None:
+    release = (world.project / WEB).read_text()
+    world.write(WEB, release.replace("---", "spec: {include: [more/x.yaml]}\n---", 1))
+    included = "{apiVersion: v1, kind: ConfigMap, metadata: {name: x}, data: {level: %s}}"
+    world.write("applications/platform/more/x.yaml", included % "info").commit()
+    world.nyl("diff-tree", "--against", "source")
+
+    world.write("applications/platform/more/x.yaml", included % "warn")
+
+    assert "-  level: info\n+  level: warn\n" in world.nyl("diff-tree", "--against", "source").stdout
+
+
 def test_a_source_ref_without_a_comparison_of_sources_is_a_usage_error(world: TreeWorld) -> None:
     assert "NYL-USAGE" in world.nyl("diff-tree", "--source-ref", "main", exits=1).stderr
 
