@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.compatibility import (
     record_builds,
+    record_generator,
     record_paused,
     record_pending,
     record_plan_only,
@@ -27,6 +28,7 @@ from tests.compatibility.snapshot import FIXTURE, save
 
 PROJECTS = {
     "builds": record_builds.record,
+    "generator": record_generator.record,
     "paused": record_paused.record,
     "pending": record_pending.record,
     "plan-only": record_plan_only.record,

@@ -38,7 +38,7 @@ from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.declared.targets import ClusterRoute, effective_target, select_target
 from nyl.kubernetes.inputs.reading import InputSource
 from nyl.kubernetes.inputs.sources import RESERVED, UNKNOWN, CarryFiles, carry_paths
-from nyl.kubernetes.model.differences import FileChangeKind, FileDifference, file_difference
+from nyl.kubernetes.model.differences import FileChangeKind, FileDifference
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication
 from nyl.kubernetes.model.tree import RenderedTree
 from nyl.kubernetes.publication.applications import TreeFiles
@@ -52,7 +52,7 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.kubernetes.rendering.compiler import compile_target
 from nyl.kubernetes.rendering.plan import plan_target
 from nyl.kubernetes.sources.includes import source_changes
-from nyl.units.publication.manifest_changes import classified_diffs
+from nyl.units.publication.manifest_changes import classified_diffs, unredacted_differences
 
 RENDER = "render-tree"
 DIFF = "diff-tree"
@@ -285,20 +285,24 @@ def difference_report(
     details = {
         **_facts(tree),
         **fields,
-        "differences": [
-            {
-                "path": difference.path,
-                "change": difference.kind.value,
-                "linesAdded": difference.lines_added,
-                "linesRemoved": difference.lines_removed,
-                "diff": difference.diff,
-            }
-            for difference in differences
-        ],
+        "differences": list(map(_difference_fields, differences)),
         "unchanged": len(tree.files) - sum(difference.kind is not FileChangeKind.REMOVED for difference in differences),
     }
     diagnostics = (*tree.warnings, *warnings)
     return Report(ReportKind.OPERATION, (), diagnostics, DIFF, details, exit_hint)
+
+
+def _difference_fields(difference: FileDifference) -> dict[str, object]:
+    fields: dict[str, object] = {
+        "path": difference.path,
+        "change": difference.kind.value,
+        "linesAdded": difference.lines_added,
+        "linesRemoved": difference.lines_removed,
+        "diff": difference.diff,
+    }
+    if difference.previous_path:
+        fields["previousPath"] = difference.previous_path
+    return fields
 
 
 @contextmanager
@@ -374,7 +378,7 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     added = [path for path in new.files if path not in before]
     old_contents = old.contents.read_many([*changed, *removed]) if old else {}
     new_contents = new.contents.read_many([*changed, *added])
-    differences = _differences(old_contents, new_contents)
+    differences = unredacted_differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
     details |= _publication_details(trees.publication)
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
@@ -411,10 +415,6 @@ def _revision(workspace: Workspace, request: DiffTreeRequest) -> str:
     return SourceRemote(workspace).revision(wanted.removeprefix(f"{remote_name(workspace.repository)}/"))
 
 
-def _differences(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> list[FileDifference]:
-    return [file_difference(path, old.get(path), new.get(path)) for path in sorted(old.keys() | new.keys())]
-
-
 def _with_redacted_diffs(
     report: Report, request: DiffTreeRequest, old: Mapping[str, bytes], new: Mapping[str, bytes]
 ) -> Report:
@@ -445,7 +445,7 @@ def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report
     exit_hint = _exit(request, not update.is_empty)
     checked = trees.checked(tree, update)
     warnings = [*as_warnings(_refusals(trees, checked.update)), *checked.warnings]
-    report = difference_report(tree, _differences(old, new), details, warnings, exit_hint=exit_hint)
+    report = difference_report(tree, unredacted_differences(old, new), details, warnings, exit_hint=exit_hint)
     return _with_redacted_diffs(report, request, old, new)
 
 

@@ -6,6 +6,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from nyl._moved import offer_released_names
+from nyl.core.structs import replace
 
 _CONTEXT = 3
 _DEV_NULL = "/dev/null"
@@ -30,6 +31,8 @@ class FileDifference(Struct, frozen=True):
     diff: str
     lines_added: int
     lines_removed: int
+    previous_path: str | None = None
+    """Set if the file was renamed."""
 
 
 def file_difference(path: str, old: bytes | None, new: bytes | None) -> FileDifference:
@@ -46,6 +49,15 @@ def file_difference(path: str, old: bytes | None, new: bytes | None) -> FileDiff
     added = sum(line.startswith("+") for line in body)
     removed = sum(line.startswith("-") for line in body)
     return FileDifference(path, kind, head + "".join(body), added, removed)
+
+
+def rename_difference(previous_path: str, path: str, old: bytes, new: bytes) -> FileDifference:
+    """Compare a text file with its version under another name."""
+    # Without Git's extended header, `git apply` would not rename the file.
+    header = f"diff --git a/{previous_path} b/{path}\nrename from {previous_path}\nrename to {path}\n"
+    difference = file_difference(path, old, new)
+    diff = difference.diff.replace(f"--- a/{path}", f"{header}--- a/{previous_path}", 1)
+    return replace(difference, diff=diff, previous_path=previous_path)
 
 
 def _lines(content: bytes | None) -> list[str]:

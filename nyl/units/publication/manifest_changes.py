@@ -1,7 +1,8 @@
-"""Describe changed manifests as resource actions and as diffs without Secret data."""
+"""Describe changed manifests as resource actions and as diffs."""
 
 import re
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Any
 
@@ -10,8 +11,9 @@ from msgspec import Struct
 from nyl._moved import offer_released_names
 from nyl.core.canonical import digest_bytes
 from nyl.core.diagnostics import Location, NylError
+from nyl.core.structs import replace
 from nyl.core.yaml.io import dump
-from nyl.kubernetes.model.differences import file_difference
+from nyl.kubernetes.model.differences import FileDifference, file_difference, rename_difference
 from nyl.kubernetes.model.manifests import Manifest
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.kubernetes.model.yaml_reading import read_manifests
@@ -23,6 +25,9 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _VERSION_LABELS = ("helm.sh/chart", "app.kubernetes.io/version")
 _CHART_AND_VERSION = re.compile(r".+-v?\d+\.\d+\.\d+.*")
 """The value of `chart`, which older charts use instead of `helm.sh/chart`."""
+_HASHED_PATH = re.compile(r"(?P<stem>.+)-[24-9bcdfghkmt]{10}\.yaml")
+"""Kustomize's hash has ten hexadecimal digits, with g, h, k, m and t in place of 0, 1, 3, a and e."""
+_GENERATED_KINDS = (("v1", "ConfigMap"), ("v1", "Secret"))
 _EFFECTS = {
     ResourceAction.DELETE: "will be removed",
     ResourceAction.REPLACE: "moves to another directory and may be recreated",
@@ -58,6 +63,8 @@ class ManifestDiff(Struct, frozen=True):
     path: str
     kind: DiffKind
     text: str
+    previous_path: str | None = None
+    """Set if the object's name has a new hash."""
 
     @property
     def section(self) -> SectionKind:
@@ -68,8 +75,10 @@ class ManifestDiff(Struct, frozen=True):
 def resource_changes(old: _Files, new: _Files, facts: Mapping[str, FileFacts]) -> tuple[ResourceChange, ...]:
     """Return one action per changed object or state file. `facts` describes the new files.
 
-    An object that changes its path counts as replaced, because its former Application may prune it.
+    An object that changes its path counts as replaced, because its former Application may prune it. A ConfigMap
+    or Secret that only gets a new hash in its name counts as updated.
     """
+    old = _at_new_paths(old, _previous_paths(old, new))
     actions = {_address(path, old[path]): ResourceAction.DELETE for path in old.keys() - new.keys()}
     for path, content in new.items():
         address = str(facts[path].identity or path)
@@ -97,9 +106,49 @@ def destructions(resources: tuple[ResourceChange, ...]) -> tuple[str, ...]:
 
 def classified_diffs(old: _Files, new: _Files) -> list[ManifestDiff]:
     """Return the diff of every file, ordered by kind. Within a kind, changed files precede added and removed ones."""
+    previous = _previous_paths(old, new)
+    old = _at_new_paths(old, previous)
     paths = sorted(old.keys() | new.keys(), key=lambda path: (path not in new, path not in old, path))
-    diffs = [_diff(path, old.get(path), new.get(path)) for path in paths]
+    diffs = [replace(_diff(path, old.get(path), new.get(path)), previous_path=previous.get(path)) for path in paths]
     return sorted(diffs, key=lambda diff: diff.kind)
+
+
+def unredacted_differences(old: _Files, new: _Files) -> list[FileDifference]:
+    """Return the exact diff of every file, including Secret data, ordered by path."""
+    previous = _previous_paths(old, new)
+    old = _at_new_paths(old, previous)
+    differences = []
+    for path in sorted(old.keys() | new.keys()):
+        if path in previous:
+            differences.append(rename_difference(previous[path], path, old[path], new[path]))
+        else:
+            differences.append(file_difference(path, old.get(path), new.get(path)))
+    return differences
+
+
+def _previous_paths(old: _Files, new: _Files) -> dict[str, str]:
+    """Map each added object of a Kustomize generator to the one removed object whose path differs only in the hash."""
+    removed = _by_generator(old, old.keys() - new.keys())
+    added = _by_generator(new, new.keys() - old.keys())
+    candidates = ((added[stem], removed[stem]) for stem in added.keys() & removed.keys())
+    return {after[0]: before[0] for after, before in candidates if len(after) == len(before) == 1}
+
+
+def _by_generator(files: _Files, paths: Iterable[str]) -> dict[str, list[str]]:
+    groups = defaultdict(list)
+    for path in paths:
+        hashed = _HASHED_PATH.fullmatch(path)
+        if hashed is None:
+            continue
+        value = _parse(path, files[path])
+        if (_child(value, "apiVersion"), _child(value, "kind")) in _GENERATED_KINDS:
+            groups[hashed["stem"]].append(path)
+    return groups
+
+
+def _at_new_paths(old: _Files, previous_paths: Mapping[str, str]) -> _Files:
+    new_paths = {previous: path for path, previous in previous_paths.items()}
+    return {new_paths.get(path, path): content for path, content in old.items()}
 
 
 def _diff(path: str, old: bytes | None, new: bytes | None) -> ManifestDiff:

@@ -364,16 +364,20 @@ def _fix(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:
 
 def _plan_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff]) -> Iterator[str]:
     changes = update.changes
-    counts = {"added": len(changes.added), "changed": len(changes.changed), "removed": len(changes.removed)}
+    renamed = {diff.path: diff.previous_path for diff in diffs if diff.previous_path}
+    added = [path for path in changes.added if path not in renamed]
+    changed = sorted({*changes.changed, *renamed})
+    removed = [path for path in changes.removed if path not in renamed.values()]
+    counts = {"added": len(added), "changed": len(changed), "removed": len(removed)}
     summary = ", ".join(f"{counted(count, 'file')} {action}" for action, count in counts.items() if count)
     yield f"publish DeploymentTarget {tree.target.name} to {update.place}: {summary or 'only the index changes'}"
-    yield from list_changes("+", changes.added)
+    yield from list_changes("+", added)
     minor = {diff.path for diff in diffs if diff.kind in _MINOR_CHANGES}
-    yield from list_changes("~", [path for path in changes.changed if path not in minor])
+    yield from list_changes("~", [path for path in changed if path not in minor])
     for kind, what in _MINOR_CHANGES.items():
         if count := sum(diff.kind is kind for diff in diffs):
             yield f"  ~ {counted(count, 'object')} in which only {what} change"
-    yield from list_changes("-", changes.removed)
+    yield from list_changes("-", removed)
     if changes.edits:
         yield f"{counted(len(changes.edits), 'file')} edited outside nyl:"
         yield from list_changes("!", [str(edit) for edit in changes.edits])

@@ -1,5 +1,8 @@
+import json
+
 import pytest
 
+from nyl.kubernetes.model.layout import manifest_path
 from nyl.kubernetes.model.manifests import ObjectIdentity
 from nyl.kubernetes.model.tree import FileFacts
 from nyl.units.publication.manifest_changes import DiffKind, classified_diffs, resource_changes
@@ -42,6 +45,48 @@ def test_changed_secret_keys_are_marked() -> None:
 def test_resource_actions(old: dict[str, bytes], new: dict[str, bytes], actions: list[str]) -> None:
     facts = dict.fromkeys(new, FileFacts("", "", ObjectIdentity("", "Thing", "", "a")))
     assert list(map(str, resource_changes(old, new, facts))) == [f"{action} Thing a" for action in actions]
+
+
+OLD, NEW, OTHER = "6f59cf9mh2", "5c7f55g72b", "4dkt8bbg2m"
+
+
+def objects(names: str) -> tuple[dict[str, bytes], dict[str, FileFacts]]:
+    """Return the files and facts of objects that are written as `RELEASE/KIND[.GROUP]/NAMESPACE/NAME`."""
+    files = {}
+    facts = {}
+    for each in names.split():
+        release, qualified_kind, namespace, name = each.split("/")
+        kind, _, group = qualified_kind.partition(".")
+        identity = ObjectIdentity(group, kind, namespace, name)
+        path = f"platform/{release}/{manifest_path(identity)}"
+        metadata = {"name": name, "namespace": namespace}
+        files[path] = json.dumps({"apiVersion": f"{group}/v1".lstrip("/"), "kind": kind, "metadata": metadata}).encode()
+        facts[path] = FileFacts("", "", identity)
+    return files, facts
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "actions"),
+    [
+        (f"a/ConfigMap/a/web-{OLD}", f"a/ConfigMap/a/web-{NEW}", "update"),
+        (f"a/Secret/a/web-{OLD}", f"a/Secret/a/web-{NEW}", "update"),
+        (f"a/ConfigMap/a/web-{OLD}", "", "delete"),
+        (f"a/ConfigMap/a/web-{OLD}", f"a/ConfigMap/a/web-env-{NEW}", "create delete"),
+        (f"a/ConfigMap/a/web-{OLD}", f"a/ConfigMap/b/web-{NEW}", "create delete"),
+        (f"a/ConfigMap/a/web-{OLD}", f"b/ConfigMap/a/web-{NEW}", "create delete"),
+        (f"a/ConfigMap/a/web-{OLD}", f"a/Secret/a/web-{NEW}", "create delete"),
+        ("a/ConfigMap/a/web", f"a/ConfigMap/a/web-{NEW}", "create delete"),
+        ("a/Secret/a/web-2026112424", "a/Secret/a/web-2026122424", "create delete"),
+        (f"a/Secret.example.com/a/web-{OLD}", f"a/Secret.example.com/a/web-{NEW}", "create delete"),
+        (f"secret/PersistentVolume//web-{OLD}", f"secret/PersistentVolume//web-{NEW}", "create delete"),
+        (f"a/Secret/a/web-{OLD} a/Secret/a/web-{OTHER}", f"a/Secret/a/web-{NEW}", "create delete delete"),
+        (f"a/Secret/a/web-{OLD}", f"a/Secret/a/web-{NEW} a/Secret/a/web-{OTHER}", "create create delete"),
+    ],
+)
+def test_only_a_new_hash_of_one_generated_object_is_an_update(old: str, new: str, actions: str) -> None:
+    old_files, _ = objects(old)
+    changes = resource_changes(old_files, *objects(new))
+    assert sorted(change.action.value for change in changes) == actions.split()
 
 
 def labelled(label: str, kind: str = "Thing", rest: str = "") -> bytes:
