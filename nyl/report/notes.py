@@ -14,7 +14,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Finding, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause
-from nyl.report.reasons import changes_text, detail_text, is_denied, pointer_to, reason_text, reworded
+from nyl.report.reasons import changes_text, detail_text, is_denied, pointer_to, reason_text, removal_text, reworded
 
 _EXIT_CODE = re.compile(r"exited with code (\d{1,3})\b")
 _DEFAULT_REASONS: dict[str, str] = {
@@ -68,6 +68,8 @@ def row_notes(
         notes.append(reason_text(unit))
     elif unit.detail:
         notes.append(pointer_to(unit.detail, diagnostics) or detail_text(unit))
+    if unit.forecast is not None:
+        notes.append(removal_text(unit.forecast))
 
     # On a terminal, a plan or a result lists only what the run does.
     if unit.nyl_version and (medium is not Medium.TERMINAL or isinstance(unit.verdict, UnitState)):

@@ -32,6 +32,7 @@ from nyl.units.outcomes import (
     NativeOutcome,
     NotApplied,
     Outcome,
+    OutputLoss,
     Planned,
     PlanOutcome,
     PlanSection,
@@ -71,7 +72,7 @@ _DATA_FIELDS = frozenset(
     }
 )
 """The fields that masking would corrupt. They are either rejected if they contain a secret, or never shown."""
-_CHECKED_FIELDS = frozenset({"digest", "category", "resources", "sections"})
+_CHECKED_FIELDS = frozenset({"digest", "category", "resources", "sections", "output_losses"})
 """The fields whose validation leaves no room for text, or has masked them."""
 
 
@@ -203,7 +204,8 @@ def public_plan(
         return mask_address(writable(address), masker, None if is_literal else runner_values)
 
     sections = (PlanSection(SectionKind(each.kind), int(each.lines)) for each in plan.sections)
-    plan = replace(plan, sections=tuple(sections))
+    losses = (OutputLoss(masker.mask(writable(each.name)), bool(each.is_whole)) for each in plan.output_losses)
+    plan = replace(plan, sections=tuple(sections), output_losses=tuple(losses))
     if plan.resources is not None:
         resources = (
             ResourceChange(

@@ -55,7 +55,7 @@ def new_replacement(reader: Receipt, producers: Iterable[Receipt]) -> Instant | 
     return latest
 
 
-def _reads_new_removal(reader: Receipt, producers: Iterable[Receipt]) -> bool:
+def reads_new_removal(reader: Receipt, producers: Iterable[Receipt]) -> bool:
     """Return whether a producer removed an output since the reader ran, which may now output a `try()` fallback."""
     removals = (each.outputs_changed_at or each.finished_at for each in producers if each.removed_output)
     return any(removed_at > reader.started_at for removed_at in removals)
@@ -75,7 +75,7 @@ def with_state_changes(
     """
     producers = tuple(producers)
     before = observed.receipt if observed else None
-    reads_removal = before is not None and _reads_new_removal(before, producers)
+    reads_removal = before is not None and reads_new_removal(before, producers)
     receipt = replace(receipt, removed_output=outcome.removes_output or reads_removal)
     if before is None or not is_recorded_state(outcome.same_resources_as, decision, recorded, observed):
         return replace(receipt, replaced_at=receipt.finished_at)

@@ -287,7 +287,7 @@ class Receipt(Document, frozen=True):
     replaced_at: Instant | None = None
     """When a resource may last have been deleted or replaced, in this Terraform state or in one that it reads."""
     removed_output: bool = False
-    """Whether the last change to the Terraform state's outputs removed one, or followed a producer's removal."""
+    """Whether the last change to the Terraform state's outputs was, or followed, a removal that makes readers wait."""
 
 
 class Work(StrEnum):

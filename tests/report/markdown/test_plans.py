@@ -8,16 +8,19 @@ from nyl.engine.model.results import (
     Action,
     Explanation,
     ForecastBasis,
+    OutputRemoval,
     ProducerWait,
     Report,
     ReportKind,
     UnitReport,
     ValueChange,
 )
+from nyl.project.units import UnitAddress
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, markdown_text
 from nyl.report.markdown.escape import plan_fence
-from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.report.notes import Medium, row_notes
+from nyl.units.outcomes import OutputLoss, ResourceAction, ResourceChange
 from tests.report.builders import section, unit
 
 
@@ -89,6 +92,29 @@ def test_unplanned_units_are_counted_and_explained() -> None:
 def test_a_waiting_unit_may_run_only_if_that_depends_on_its_producers(fields: dict[str, object], cells: str) -> None:
     fields = {"wait": ProducerWait(("db",), reads=("db",)), **fields}
     assert f"| {cells} |" in comment(unit("b", Action.BLOCKED, may_run=True, **fields))
+
+
+SCALE_DOWN = OutputRemoval(UnitAddress("db"), stops_readers=False, loss=OutputLoss("ips", is_whole=False))
+REMOVAL = OutputRemoval(UnitAddress("db"), stops_readers=True, loss=OutputLoss("host", is_whole=True))
+FALLBACK = "may apply a `try()` or `lookup()` fallback"
+WAITS = "with a saved plan, changes not shown here wait for approval"
+
+
+@pytest.mark.parametrize(
+    ("removals", "provisional", "note"),
+    [
+        ((SCALE_DOWN,), {}, f"`db` removes a key from output `ips`: this does not stop updates, which {FALLBACK}"),
+        ((REMOVAL, SCALE_DOWN, REMOVAL), {}, f"; `db` removes output `host`: {WAITS}"),
+        ((REMOVAL,), {"/image": "digest"}, f"{WAITS}, unless an assumed value changes"),
+        ((REMOVAL,), {"/image": None}, f"this does not stop updates, which {FALLBACK}"),
+        ((OutputRemoval(UnitAddress("db", "shared"), stops_readers=True),), {}, f"the removal, so they {FALLBACK}"),
+    ],
+)
+def test_a_readers_row_names_a_removal_and_says_whether_it_waits(removals, provisional, note) -> None:
+    forecast = ForecastBasis(removals=removals, provisional_values=provisional)
+    reader = unit("b", Action.BLOCKED, may_run=True, wait=ProducerWait(("db",)), forecast=forecast)
+    assert f"{note} |" in comment(reader)
+    assert row_notes(reader, Medium.TERMINAL).endswith(note)
 
 
 def test_a_blocked_unit_shows_its_own_changed_values() -> None:

@@ -187,7 +187,6 @@ def deploy_reader_with_fallback(world):
     declare_root(world, DB, extra=cidrs('office = "a"')).initialise("dev").reconcile()
 
 
-@pytest.mark.long
 def test_a_reviewed_plan_covers_a_new_value_but_not_the_fallback_for_a_removed_key(world):
     deploy_reader_with_fallback(world)
     write_root(world, DB, extra=cidrs('office = "b", vpn = "c"')).commit()
@@ -212,6 +211,60 @@ def test_a_repeated_job_applies_no_fallback_for_a_rename_in_its_failed_apply(wor
     repaired.touch()
     assert world.reconcile(*arguments, exits=2).verdicts() == {"db": "executed", "app": "awaiting-approval"}
     assert "0.0.0.0/0" not in state_path(world, APP).read_text()
+
+
+@pytest.mark.long
+def test_a_plan_announces_that_an_earlier_removal_stops_an_indirect_reader(world):
+    office = 'office = try(data.terraform_remote_state.r0.outputs.cidrs.office, "0.0.0.0/0")'
+    deploy_reader_with_fallback(world)
+    declare_root(world, "dev/net", extra=cidrs('office = "a"'))
+    write_root(world, DB, "dev/net", extra=cidrs(office)).commit()
+    world.reconcile()
+    write_root(world, "dev/net", extra=cidrs('hq = "a"')).commit()
+    world.reconcile("-e", "dev", "--unit", "net")
+
+    plan = world.nyl("plan", "-e", "dev", exits=2).stdout
+    assert "`net` may have lost an output or a key: with a saved plan" in plan
+    assert world.reconcile(*reviewed(world, "-e", "dev"), exits=2).verdicts()["app"] == "awaiting-approval"
+
+
+IPS = "data.terraform_remote_state.r0.outputs.ips"
+
+
+def fleet(*names):
+    resource = f'resource "terraform_data" "web" {{ for_each = toset({json.dumps(names)}) }}\n'
+    return resource + 'output "ips" { value = { for name, _ in terraform_data.web : name => "ip-${name}" } }\n'
+
+
+@pytest.mark.parametrize("change", ["merge", pytest.param("rollback", marks=pytest.mark.long)])
+def test_a_reader_follows_a_scale_down_in_the_same_run(world, change):
+    declare_root(world, APP, DB, extra=f'resource "terraform_data" "record" {{ input = values({IPS}) }}')
+    declare_root(world, DB, extra=fleet("a", "b")).initialise("dev")
+    smaller = world.git("rev-parse", "HEAD")
+    write_root(world, DB, extra=fleet("a", "b", "c")).commit()
+    world.reconcile()
+    arguments = ["-e", "dev"]
+    if change == "rollback":
+        arguments += ["--source", smaller]
+    else:
+        write_root(world, DB, extra=fleet("a", "b")).commit()
+
+    plan = world.nyl("plan", *arguments, exits=2).stdout
+    assert "`db` removes a key from output `ips`: this does not stop updates" in plan
+    assert executed(world, *reviewed(world, *arguments)) == {DB, APP}
+    assert "ip-c" not in state_path(world, APP).read_text()
+
+
+def test_a_readers_unseen_deletion_waits_after_a_scale_down(world):
+    declare_root(world, APP, DB, extra=f'resource "terraform_data" "record" {{ for_each = {IPS} }}')
+    declare_root(world, DB, extra=fleet("a", "b")).initialise("dev").reconcile()
+    write_root(world, DB, extra=fleet("a")).commit()
+    before = state_path(world, APP).read_text()
+
+    report = world.reconcile(*reviewed(world, "-e", "dev"), exits=2)
+
+    assert report.verdicts() == {"db": "executed", "app": "awaiting-approval"}
+    assert state_path(world, APP).read_text() == before
 
 
 @pytest.mark.long
