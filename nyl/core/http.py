@@ -2,24 +2,33 @@
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 if TYPE_CHECKING:
+    from ssl import SSLCertVerificationError
+
     from requests import RequestException
+
+# The positive codes are OpenSSL's, and the negative ones are those of macOS.
+_OUTSIDE_VALIDITY_PERIOD = (9, 10, -67818, -67819)
+_WRONG_HOST = (62, 64, -67602)
 
 
 def why_unanswered(error: "RequestException") -> str:
     """Describe a failed request in a clause suitable for an error message."""
-    import ssl
-
     from requests import ConnectionError as NoConnection
     from requests import Timeout
     from requests.exceptions import ChunkedEncodingError, ProxyError
 
+    from nyl.core.tls import UnreadableBundle
+
+    if isinstance(error, UnreadableBundle):
+        return str(error)
     if isinstance(error, Timeout):
         return "the request timed out"
-    untrusted = next((cause for cause in _causes(error) if isinstance(cause, ssl.SSLCertVerificationError)), None)
-    if untrusted is not None:
-        return f"its certificate is not trusted ({untrusted.verify_message})"
+    if untrusted := _certificate_error(error):
+        server = "the proxy" if isinstance(error, ProxyError) else _host(error)
+        return f"the certificate of {server} is not trusted ({untrusted.verify_message.rstrip('.')})"
     reason = next((cause.strerror for cause in _causes(error) if isinstance(cause, OSError) and cause.strerror), None)
     detail = f" ({reason.partition(' (_ssl')[0]})" if reason else ""
     if isinstance(error, ProxyError):
@@ -31,8 +40,37 @@ def why_unanswered(error: "RequestException") -> str:
     return f"the request failed ({type(error).__name__})"
 
 
+def certificate_fix(error: "RequestException", variable: str = "REQUESTS_CA_BUNDLE") -> str | None:
+    """Return the fix if a certificate caused the failure. `variable` selects the client's certificate authorities."""
+    from nyl.core.tls import UnreadableBundle
+
+    if isinstance(error, UnreadableBundle):
+        return f"set `{variable}` to the absolute path of a PEM file, or unset it"
+    untrusted = _certificate_error(error)
+    if untrusted is None:
+        return None
+    if untrusted.verify_code in _OUTSIDE_VALIDITY_PERIOD:
+        return "renew the certificate, or correct this machine's clock"
+    if untrusted.verify_code in _WRONG_HOST:
+        return "use a host name that the certificate lists, or replace the certificate"
+    return f"if your company issued it, set `{variable}` to a PEM file with its authority and any others that you need"
+
+
+def _certificate_error(error: BaseException) -> "SSLCertVerificationError | None":
+    from ssl import SSLCertVerificationError
+
+    return next((cause for cause in _causes(error) if isinstance(cause, SSLCertVerificationError)), None)
+
+
+def _host(error: "RequestException") -> str:
+    url = error.request.url if error.request else None
+    return urlsplit(url or "").hostname or "the server"
+
+
 def _causes(error: BaseException) -> Iterator[BaseException]:
     cause: BaseException | None = error
     while cause is not None:
         yield cause
-        cause = cause.__cause__ or cause.__context__
+        # Behind a proxy, urllib3 keeps the cause only as an argument.
+        wrapped = next((each for each in cause.args if isinstance(each, BaseException)), None)
+        cause = cause.__cause__ or cause.__context__ or wrapped

@@ -14,7 +14,7 @@ from nyl import __version__
 from nyl.core.clock import NETWORK, Clock, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.http import why_unanswered
+from nyl.core.http import certificate_fix, why_unanswered
 
 if TYPE_CHECKING:
     from github import Github
@@ -89,7 +89,9 @@ class GitHub:
         """The PyGithub client, with its retries, throttling and eager loading disabled."""
         from github import Auth, Github
 
-        return Github(
+        from nyl.github.connection import use_system_trust
+
+        client = Github(
             auth=Auth.Token(self._access.token),
             base_url=self._access.api_url,
             timeout=_TIMEOUT_SECONDS,
@@ -101,6 +103,8 @@ class GitHub:
             seconds_between_writes=None,
             lazy=True,
         )
+        use_system_trust(client)
+        return client
 
     def repository(self, name: str) -> "Repository":
         """Return a lazy handle for `owner/name`, without making a request."""
@@ -166,7 +170,7 @@ class GitHub:
                 if not self.wait(seconds):
                     raise _limited(asked, seconds) from error
             except RequestException as error:
-                raise _unclear(asked, why_unanswered(error)) from error
+                raise _unclear(asked, why_unanswered(error), certificate_fix(error)) from error
             except _MALFORMED_RESPONSE as error:
                 raise _unclear(asked, "the response is not a valid GitHub API response") from error
 
@@ -242,12 +246,12 @@ def required_token(environ: Mapping[str, str]) -> str:
     return token
 
 
-def _unclear(asked: Asked, why: str) -> NoClearAnswer:
+def _unclear(asked: Asked, why: str, fix: str | None = None) -> NoClearAnswer:
     """Return the error for a request with an unknown outcome."""
     return NoClearAnswer(
         Code.GITHUB_UNAVAILABLE,
         f"The GitHub request to {asked.what} failed: {why}.",
-        "try again; check https://www.githubstatus.com for outages",
+        fix or "try again; check https://www.githubstatus.com for outages",
     )
 
 

@@ -10,7 +10,7 @@ from tests.support.process.commands import every_command
 from tests.support.worlds.trees import TreeWorld
 from tests.support.worlds.world import World
 
-NOT_NEEDED = {"git", "gitdb", "github", "requests", "jsonschema", "jinja2", "rich", "markdown_it"}
+NOT_NEEDED = {"git", "gitdb", "github", "requests", "truststore", "jsonschema", "jinja2", "rich", "markdown_it"}
 _SCRIPT = "import sys; from nyl.cli.main import main; main(sys.argv[1:]); print('loaded:', *sys.modules)"
 
 

@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
-from nyl.core.http import why_unanswered
+from nyl.core.http import certificate_fix, why_unanswered
 from nyl.core.structs import replace
 from nyl.core.yaml.scalars import WrittenFloat
 from nyl.kubernetes.expansion.helm import Helm
@@ -83,19 +83,18 @@ class Downloads:
     def file(self, url: str, title: str) -> bytes:
         """Download up to 32 MiB, following only HTTPS redirects. Raises NYL-DOWNLOAD-FAILED."""
         import requests
-        from requests.adapters import HTTPAdapter
         from urllib3.util import Retry
+
+        from nyl.core.tls import SystemTrustAdapter
 
         retries = Retry(total=2, backoff_factor=0.5, status_forcelist=(502, 503, 504), raise_on_status=False)
         with requests.Session() as session:
-            session.mount("https://", HTTPAdapter(max_retries=retries))
+            session.mount("https://", SystemTrustAdapter(retries))
             try:
                 return self._follow_redirects(session, url, title)
             except requests.RequestException as error:
-                reason = why_unanswered(error)
-                raise download_error(
-                    title, reason, f"check the network and the URL: `curl -I {shlex.quote(url)}`"
-                ) from None
+                fix = certificate_fix(error) or f"check the network and the URL: `curl -I {shlex.quote(url)}`"
+                raise download_error(title, why_unanswered(error), fix) from None
 
     def _follow_redirects(self, session: "requests.Session", url: str, title: str) -> bytes:
         for _ in range(_MAX_REDIRECTS + 1):

@@ -15,14 +15,14 @@ from urllib.request import parse_http_list, parse_keqv_list
 
 import requests
 from msgspec import Struct
-from requests.adapters import HTTPAdapter
 from requests.auth import AuthBase, HTTPBasicAuth
 from requests.utils import DEFAULT_CA_BUNDLE_PATH, select_proxy
 from urllib3.exceptions import InsecureRequestWarning, InvalidHeader
 from urllib3.util.retry import Retry
 
 from nyl.core.clock import NO_JITTER, Backoff, attempts
-from nyl.core.http import why_unanswered
+from nyl.core.http import certificate_fix, why_unanswered
+from nyl.core.tls import SystemTrustAdapter
 from nyl.core.tracing import TracedError
 from nyl.units.driver import ExecutionContext
 from nyl.units.images.credentials import Credentials
@@ -95,8 +95,10 @@ class Transport:
         self._is_insecure = self._options.tls.is_insecure or repository.is_loopback
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
+        # As in the builders, `certs.d` adds to the system's authorities.
+        adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
-            self._session.mount(scheme, HTTPAdapter(max_retries=retries))
+            self._session.mount(scheme, adapter)
         self._auth: AuthBase = _Anonymous()
         self._uses_plain_http = False
         self._has_used_tls = False
@@ -248,7 +250,7 @@ class Transport:
             if skips_verification and not self._has_used_tls:
                 self._uses_plain_http = True
                 return self._send_once(method, self.with_scheme(url), **options)
-            raise RegistryUnreachable(f"{urlsplit(url).netloc} cannot be reached: {why_unanswered(error)}") from None
+            raise _unreachable(url, error) from None
         except ValueError as error:
             raise RegistryError(f"{self._repository.host} returned an invalid URL: {error}") from None
         self._has_used_tls |= skips_verification
@@ -300,6 +302,13 @@ class _Bearer(AuthBase):
     def __call__(self, request: "PreparedRequest") -> "PreparedRequest":
         request.headers["Authorization"] = f"Bearer {self._token}"
         return request
+
+
+def _unreachable(url: str, error: requests.RequestException) -> RegistryUnreachable:
+    message = f"{urlsplit(url).netloc} cannot be reached: {why_unanswered(error)}"
+    if fix := certificate_fix(error, "SSL_CERT_FILE"):
+        message += f"; {fix}"
+    return RegistryUnreachable(message)
 
 
 def _parse_challenge(challenge: str) -> Mapping[str, str]:

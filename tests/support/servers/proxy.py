@@ -34,11 +34,14 @@ class _Tunnel(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def proxy_to(port):
-    """Yield a running proxy. Its `url` includes the password."""
+def proxy_to(port, tls=None):
+    """Yield a running proxy. Its `url` includes the password. With an SSL context, it serves HTTPS."""
     with ThreadingHTTPServer(("127.0.0.1", 0), _Tunnel) as server:
         server.target = port
-        server.url = f"http://{_LOGIN}@127.0.0.1:{server.server_port}"
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        scheme = "https" if tls else "http"
+        server.url = f"{scheme}://{_LOGIN}@127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
             yield server
