@@ -130,3 +130,11 @@ def test_every_suite_has_a_stage_and_every_stage_has_a_job(run):
     assert set(SUITES) <= set(stages)
     assert workflow["jobs"]["linux"]["strategy"]["matrix"]["stage"] == stages
     assert ".ci/run --full" in workflow["jobs"]["linux"]["steps"][-1]["run"]
+
+
+def test_the_tested_versions_of_python_are_those_of_the_action_and_the_package():
+    default = yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]["python-version"]["default"]
+    workflow = yaml.safe_load((ROOT / ".github/workflows/ci.yml").read_text())
+    oldest = workflow["jobs"]["python"]["strategy"]["matrix"]["version"][0]
+    assert f'"action/python": "python={default}.' in (ROOT / "scripts/tools").read_text()
+    assert f'requires-python = ">={oldest}"' in (ROOT / "pyproject.toml").read_text()

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, package, quick, scenarios, tools, github, faults, runner, argocd]
+        stage: [lint, package, action-python, quick, scenarios, tools, github, faults, runner, argocd]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -35,6 +35,28 @@ jobs:
           sudo chown -R root: .
           sudo -H env CI=true bash .ci/run --full "$STAGE"
 
+  python:
+    strategy:
+      fail-fast: false
+      matrix:
+        version: ['3.11', '3.x'] # the oldest and the newest
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - id: python
+        uses: actions/setup-python@a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0
+        with:
+          python-version: ${{ matrix.version }}
+          check-latest: true
+      - run: scripts/test
+        env:
+          NYL_TEST_PYTHON: ${{ steps.python.outputs.python-path }}
+
   macos:
     runs-on: macos-15
     timeout-minutes: 30
@@ -50,3 +72,7 @@ jobs:
           python-version: '3.11'
       - run: scripts/demo
       - run: scripts/test
+      - name: Trust an authority in the keychain
+        run: >
+          .venv/bin/python -m scripts.system_trust
+          sudo security add-trusted-cert -d -r trustRoot -k /Library/Keychains/System.keychain
