@@ -1,4 +1,8 @@
-"""Mask secrets in text that is printed, logged or recorded."""
+"""Mask secrets in text that is printed, logged or recorded.
+
+Plan digests hash the text that a `Masker` returns, so changing its rules would invalidate saved plans and approvals.
+Put a new rule in `hidden_in_display`, which applies only to the text that people read.
+"""
 
 import base64
 import json
@@ -36,6 +40,11 @@ _PUBLIC_MEMBERS = re.compile(r'"(?:type|project_id|client_email|universe_domain)
 """The fields of a Google Cloud key file that also appear in ordinary plans."""
 _PUBLIC_LINE = re.compile(rf"{_ARMOUR.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
 """The lines of a PEM, YAML or kubeconfig file that also appear in ordinary plans."""
+_SETTING = re.compile(r"(- )?[a-z][A-Za-z_]{0,19}: (true|false|\d\d?)|apiVersion: v1|kind: Config")
+"""A line that secret and public files share. A key with digits or hyphens could itself be a password."""
+_LONG_TOKEN = re.compile(r"""(?<![^\s"])[\w.-]{100,}(?![^\s"])""")
+"""A word such as a JWT. It has no `/`, because a secret resource ID can end like a public one."""
+_TOKEN_END = 32
 _LIKELY_SECRET = re.compile(
     r"(PASSWORD|PASSWD|TOKEN|APIKEY|SSHPASS|__AUTH)$"
     r"|(^|_)(PASS|PWD|PAT|CREDENTIALS?|CREDS|DSN|WEBHOOK(_URL)?|CONNECTION_STRING|AUTH_CONFIG|KUBE_?CONFIG_DATA)$"
@@ -117,9 +126,14 @@ class Masker:
         end = max(done, keep)
         return "".join((*shown, text[done:end])), text[end:]
 
-    def reveals(self, value: Any) -> bool:
-        """Check whether a JSON value equals a secret or contains an encoding of at least 8 characters."""
+    def reveals(self, value: Any, public: str = "") -> bool:
+        """Check whether a JSON value equals a secret or contains an encoding of at least 8 characters.
+
+        A secret does not count if the `public` text contains all of it.
+        """
         known = self._known
+        if public:
+            known = _SecretSet(frozenset(secret for secret in known.secrets if secret.strip() not in public))
         return any(
             (len(text) >= SHORTEST_MASKED and text in known.secrets) or any(form in text for form in known.distinctive)
             for text in (*_strings(value), *_numbers(value), *_keys(value))
@@ -131,6 +145,13 @@ class Masker:
 
     def _masked(self) -> "_SecretSet":
         return self._known
+
+
+class _TextMasker(Masker):
+    """Masks text that is displayed, and never hashed or compared."""
+
+    def _masked(self) -> "_SecretSet":
+        return self._known.for_display
 
 
 class DisplayMasker(Masker):
@@ -169,20 +190,20 @@ class DisplayMasker(Masker):
         """Mask the values of a tool's `add-mask` commands in the text of all units."""
         requested_masks.add(values, self._names)
 
-    def reveals(self, value: Any) -> bool:
+    def reveals(self, value: Any, public: str = "") -> bool:
         """Check a JSON value against the secrets, but not the hidden values."""
-        return self.secrets.reveals(value)
+        return self.secrets.reveals(value, public)
 
     def _masked(self) -> "_SecretSet":
         own = self._known
         requested = requested_masks.values
         if not requested:
-            return own
+            return own.for_display
         combined = self._combined
         if combined[:2] != (own, requested):
             combined = (own, requested, _SecretSet(own.secrets | secret_texts(requested, self._names)))
             self._combined = combined
-        return combined[2]
+        return combined[2].for_display
 
 
 def tool_masker(
@@ -220,6 +241,18 @@ def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]
     return {text for text in (*distinctive, *short) if not any(text in name for name in names)}
 
 
+def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
+    """Adapt the `texts` that reveal `secrets` for display: omit settings such as `replicas: 1`, and add token ends.
+
+    pytest prints a long token without its middle. Only its end is hidden, because one issuer's JWTs all start alike.
+    """
+    hidden = {text for text in texts if not _SETTING.fullmatch(text)}
+    for secret in secrets:
+        for token in _LONG_TOKEN.findall(secret):
+            hidden |= {token, token[-_TOKEN_END:]}
+    return hidden
+
+
 def secret_ranges(values: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
     """Locate the secrets in each value's canonical JSON. Values without one are omitted."""
     masker = Masker(secret_texts(secrets))
@@ -250,12 +283,12 @@ def _decoded(value: str) -> str:
         return ""
 
 
-def revealed_secrets(secrets: Mapping[str, Any], value: Any) -> Iterator[str]:
+def revealed_secrets(secrets: Mapping[str, Any], value: Any, public: str = "") -> Iterator[str]:
     """Yield the names of the secrets that a JSON value reveals. See `Masker.reveals`."""
     for name, secret in secrets.items():
         masker = Masker()
         masker.add_value(secret)
-        if masker.reveals(value):
+        if masker.reveals(value, public):
             yield name
 
 
@@ -303,19 +336,27 @@ class RunnerValues:
         values |= secret_texts(secrets, names)
         words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
         self._words = _whole_words(words) if words else None
-        self._others = Masker(values.difference(words))
+        others = values.difference(words)
+        self._in_text = _TextMasker(others)
+        self._in_data = Masker(others)
         self.is_empty = not values
 
     def mask(self, text: str) -> str:
         """Replace the values with `***`. One that is short or consists of letters is replaced only as a whole word."""
-        masked = self._others.mask_registered(text)
-        return self._words.sub(MASK, masked) if self._words else masked
+        return self._mask_words(self._in_text.mask_registered(text))
+
+    def mask_data(self, text: str) -> str:
+        """Like `mask`, but without `hidden_in_display`, for data that a later run compares."""
+        return self._mask_words(self._in_data.mask_registered(text))
+
+    def _mask_words(self, text: str) -> str:
+        return self._words.sub(MASK, text) if self._words else text
 
 
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
     """Mask a resource address. Published plans are compared with fresh ones, so it must stay unique and the same."""
     text = (masker.portable if isinstance(masker, DisplayMasker) else masker).mask(address)
-    hidden = runner_values.mask(text) if runner_values else text
+    hidden = runner_values.mask_data(text) if runner_values else text
     return text if hidden == text else f"{hidden} ({digest(text)[-8:]})"
 
 
@@ -332,17 +373,25 @@ def combined_masker() -> Masker:
     """Return a masker for the secrets of all live maskers, for output that is not tied to one unit."""
     with _maskers_lock:
         secrets = [secret for masker in _maskers for secret in masker._known.secrets]
-    return Masker((*secrets, *secret_texts(requested_masks.values)))
+    return _TextMasker((*secrets, *secret_texts(requested_masks.values)))
 
 
 class _SecretSet:
     """A set of secrets and their search patterns."""
 
-    def __init__(self, secrets: frozenset[str]) -> None:
+    def __init__(self, secrets: frozenset[str], *, is_displayed: bool = False) -> None:
         self.secrets = secrets
         self._whole = frozenset[str]().union(*map(_forms, secrets))
-        self.forms = sorted(self._whole.union(*map(_member_forms, secrets)), key=len, reverse=True)
+        forms: Collection[str] = self._whole.union(*map(_member_forms, secrets))
+        if is_displayed:
+            forms = hidden_in_display(forms, secrets)
+        self.forms = sorted(forms, key=len, reverse=True)
         self.longest = len(self.forms[0]) if self.forms else 0
+
+    @cached_property
+    def for_display(self) -> "_SecretSet":
+        """The same secrets, with the rules of `hidden_in_display`."""
+        return _SecretSet(self.secrets, is_displayed=True)
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:

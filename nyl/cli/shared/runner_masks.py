@@ -28,14 +28,14 @@ def forwarding_masks(environ: Mapping[str, str], send: Callable[[Sequence[str]],
 
 
 def mask_commands(values: Sequence[str], names: Collection[str]) -> list[str]:
-    """Return a command for each line of the values, except short lines and parts of `names`.
+    """Return a command for each line of the values, except short lines, settings and parts of `names`.
 
     The runner drops a job output that contains a masked text, so masking `true` or `]` would stop a deployment.
     """
-    from nyl.core.masking import SHORTEST_RUNNER_VALUE, secret_texts
+    from nyl.core.masking import SHORTEST_RUNNER_VALUE, hidden_in_display, secret_texts
     from nyl.github.actions import workflow_command
 
-    texts = sorted(secret_texts(values, names))
+    texts = sorted(hidden_in_display(secret_texts(values, names), values))
     return [workflow_command("add-mask", text) for text in texts if len(text) >= SHORTEST_RUNNER_VALUE]
 
 

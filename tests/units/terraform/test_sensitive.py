@@ -62,3 +62,10 @@ def test_an_output_may_contain_a_sensitive_value_unless_terraform_data_copied_it
     assert isinstance(failed, Failed)
     assert "contains a secret" in failed.message
     assert "canary" not in module.text
+
+
+def test_a_sensitive_file_does_not_hide_the_settings_of_a_public_one(module: Module) -> None:
+    public = 'resource "terraform_data" "web" {\n  input = "enabled: false\\nreplicas: 10\\ncanary-one: true"\n}\n'
+    module.write(LOCAL + SECRET + public)
+    planned = module.planned(secret="enabled: false\nreplicas: 1\ncanary-one: true\n")
+    assert "enabled: false replicas: 10 ***" in " ".join(planned.text.split())
