@@ -19,7 +19,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.masking import Masker, RunnerValues, has_url_password, mask_address, revealed_secrets
 from nyl.core.structs import replace
 from nyl.core.text import did_you_mean
-from nyl.project.units import TERRAFORM_KINDS, OutputDeclaration
+from nyl.project.units import IMAGE_KIND, TERRAFORM_KINDS, OutputDeclaration
 from nyl.state.model.attestations import AttestationResult, declared_names
 from nyl.units.context import UnitContext
 from nyl.units.driver import Driver, RecoveryPolicy, ResolvedUnit
@@ -389,7 +389,7 @@ def _check_success(unit: ResolvedUnit, context: UnitContext, answer: Succeeded) 
     plain = Succeeded(_to_plain_data(answer.outputs), _to_plain_data(answer.artifacts), _to_plain_data(answer.versions))
     checked = check_outputs(unit.outputs, plain.outputs)
     context.masker.add_value(list(checked.sensitive.values()))
-    _reject_secrets(context, checked, plain.artifacts)
+    _reject_secrets(unit, context, checked, plain.artifacts)
     for name in (name for name, value in checked.stored.items() if has_url_password(value)):
         context.warn(
             f"Output {name!r} contains a URL with a password, and is stored in Git.",
@@ -450,23 +450,27 @@ def _to_plain_data(value: Mapping[str, Any]) -> dict[str, Any]:
     return data
 
 
-def _reject_secrets(context: UnitContext, checked: CheckedOutputs, artifacts: Mapping[str, Any]) -> None:
+def _reject_secrets(
+    unit: ResolvedUnit, context: UnitContext, checked: CheckedOutputs, artifacts: Mapping[str, Any]
+) -> None:
     for name, value in checked.stored.items():
         if context.masker.reveals(value):
             problem = _describe_secret(context, checked, value)
             raise OutputsInvalid(f"output {name} {problem}; otherwise declare output {name} with `sensitive: true`")
+    # An image's repository is already in Git, and often contains the registry's username.
+    public = unit.spec["repository"] if unit.kind == IMAGE_KIND else ""
     for name, value in artifacts.items():
-        if context.masker.reveals([name, value]):
-            raise OutputsInvalid(f"artifact {name} {_describe_secret(context, checked, [name, value])}")
+        if context.masker.reveals([name, value], public):
+            raise OutputsInvalid(f"artifact {name} {_describe_secret(context, checked, [name, value], public)}")
 
 
-def _describe_secret(context: UnitContext, checked: CheckedOutputs, value: Any) -> str:
+def _describe_secret(context: UnitContext, checked: CheckedOutputs, value: Any, public: str = "") -> str:
     """Name the secrets that a value contains. Those that a driver masked have no name."""
     secrets = {
         **context.named_secrets,
         **{f"sensitive output {name}": each for name, each in checked.sensitive.items()},
     }
-    found = " and ".join(revealed_secrets(secrets, value)) or "a secret"
+    found = " and ".join(revealed_secrets(secrets, value, public)) or "a secret"
     return f"cannot be stored because it contains {found}; if that is a coincidence, use a longer, random secret"
 
 

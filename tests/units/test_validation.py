@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
+from nyl.core.structs import replace
 from nyl.project.units import OutputDeclaration
 from nyl.units.outcomes import Failed, FailureCategory, Succeeded
-from nyl.units.validation import OutputsInvalid, check_outputs
-from tests.units.building import Bench
+from nyl.units.validation import OutputsInvalid, check_outputs, validate_inspection
+from tests.units.building import Bench, unit
 
 WRITE = 'cat > "$NYL_OUTPUTS" <<"END"\n{}\nEND\n'
 
@@ -152,3 +153,27 @@ def test_null_is_accepted_only_for_nullable_outputs() -> None:
     assert check_outputs({"port": OutputDeclaration("integer", nullable=True)}, {"port": None}).stored == {"port": None}
     with pytest.raises(OutputsInvalid, match=r"is null, .* `spec\.outputs\.port\.nullable"):
         check_outputs({"port": OutputDeclaration("integer")}, {"port": None})
+
+
+@pytest.mark.parametrize(
+    ("kind", "outputs", "tag", "problem"),
+    [
+        ("OciImage", {}, "v1", None),
+        ("OciImage", {}, "correct-horse", "artifact image cannot be stored because it contains password;"),
+        ("OciImage", {"login": "correct-horse"}, "v1", "output login cannot be stored because it contains password;"),
+        ("OciImage", {"login": "northwind"}, "v1", "output login cannot be stored because it contains user;"),
+        ("Plugin", {}, "v1", "artifact image cannot be stored because it contains user;"),
+    ],
+)
+def test_only_an_image_may_contain_a_secret_from_its_repository(bench_with, kind, outputs, tag, problem):
+    secrets = {"user": "northwind\n", "password": "correct-horse"}
+    context = bench_with(*secrets.values()).context
+    context.named_secrets = secrets
+    spec = {"repository": "registry.example.com/northwind/web"}
+    image = replace(unit(spec, dict.fromkeys(outputs, "string")), kind=kind)
+    result = Succeeded(outputs, {"image": {**spec, "tags": [tag]}})
+    checked = validate_inspection(image, context, result)
+    if problem:
+        assert problem in checked.reason
+    else:
+        assert checked == result

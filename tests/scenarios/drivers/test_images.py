@@ -138,13 +138,22 @@ def test_a_killed_push_to_a_private_registry_is_done_again_from_contexts_of_many
     assert built.report("verify", "-e", "dev").unit("web")["finding"] == "clean"
 
 
-def private(world: World, front: RegistryFront, **spec: Any) -> None:
+def private(world: World, front: RegistryFront, user: str = "alice", **spec: Any) -> None:
     """Declares an image in a registry that asks for a login, which the project's secrets hold."""
-    front.users = {"alice": "correct-horse-battery"}
-    world.environ |= {"NYL_SECRET_REGISTRY_USER": "alice", "NYL_SECRET_REGISTRY_PASSWORD": front.users["alice"]}
+    front.users = {user: "correct-horse-battery"}
+    world.environ |= {"NYL_SECRET_REGISTRY_USER": user, "NYL_SECRET_REGISTRY_PASSWORD": front.users[user]}
     login = {"usernameSecret": "registry-user", "passwordSecret": "registry-password"}
     where = {"repository": f"{front.host}/{repository(world)}", "registryAuth": {front.host: login}}
     image(world, front.behind, **where, **spec).write("nyl.toml", '[secrets]\nprovider = "env"\n').initialise()
+
+
+def test_an_image_in_its_users_namespace_reaches_its_consumer(built: World, front: RegistryFront) -> None:
+    received = built.tmp / "received"
+    env = {"values": {"IMAGE": declarations.from_artifact("web", "image", "/reference")}}
+    built.unit("deploy", script=f'printf "$IMAGE" > {received}', env=env)
+    private(built, front, user=repository(built).removesuffix("/web"))
+    assert built.reconcile().verdicts() == {"web": "executed", "deploy": "executed"}
+    assert received.read_text().startswith(f"{front.host}/{repository(built)}@sha256:")
 
 
 def test_environments_share_an_image_until_it_is_reapplied(built: World, registry: ImageRegistry) -> None:
