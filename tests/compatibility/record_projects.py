@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.7.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.8.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """
@@ -11,10 +11,13 @@ from pathlib import Path
 
 from tests.compatibility import (
     record_builds,
+    record_earlier_tags,
     record_generator,
+    record_partial_override,
     record_paused,
     record_pending,
     record_plan_only,
+    record_release_records,
     record_remote_state,
     record_rollout,
     record_rotation,
@@ -28,10 +31,13 @@ from tests.compatibility.snapshot import FIXTURE, save
 
 PROJECTS = {
     "builds": record_builds.record,
+    "earlier-tags": record_earlier_tags.record,
     "generator": record_generator.record,
+    "partial-override": record_partial_override.record,
     "paused": record_paused.record,
     "pending": record_pending.record,
     "plan-only": record_plan_only.record,
+    "release-records": record_release_records.record,
     "remote-state": record_remote_state.record,
     "rollout": record_rollout.record,
     "rotation": record_rotation.record,

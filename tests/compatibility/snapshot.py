@@ -3,6 +3,7 @@
 The format is a `git fast-export` stream with non-ASCII bytes percent-encoded.
 """
 
+import json
 import string
 import subprocess
 from pathlib import Path
@@ -47,3 +48,9 @@ def use_fixed_url(world: World) -> None:
     url = "file:///project.git"
     world.git("config", "--global", f"url.{world.origin}.insteadOf", url)
     world.git("remote", "set-url", "origin", url)
+
+
+def approval(plan: Path, environment: str, unit: str) -> str:
+    """Return the value of `--approve` for a unit's change in a plan file."""
+    units = json.loads(plan.read_text())["environments"][environment]["units"]
+    return f"{unit}={units[unit]['changeDigest']}"
