@@ -184,7 +184,7 @@ class UnitContext:
         *,
         capture_stdout: bool = False,
     ) -> ToolResult:
-        from nyl.core.process.mise import with_trusted_paths
+        from nyl.core.process.shims import with_trusted_paths
         from nyl.core.process.supervision import ToolCall
         from nyl.core.process.tools import run_tool
 

@@ -8,7 +8,7 @@ import pytest
 
 from nyl.core.diagnostics import NylError
 from nyl.core.masking import Masker
-from nyl.core.process.mise import with_trusted_paths
+from nyl.core.process.shims import with_trusted_paths
 from nyl.project.config import NEW_PROJECT, load_config
 from nyl.project.runner_settings import PROXIES
 from nyl.units.admission import admit_unit

@@ -19,7 +19,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.process.mise import path_with_selected
+from nyl.core.process.shims import path_with_selected
 from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace

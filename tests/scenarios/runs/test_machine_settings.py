@@ -1,4 +1,4 @@
-"""Tools work behind a proxy, with a private certificate authority, and through mise's shims."""
+"""Tools work behind a proxy, with a private certificate authority, and through the shims of mise and asdf."""
 
 import subprocess
 import sys
@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from nyl.project.config import NEW_PROJECT
+from tests.core.process.test_shims import install_asdf
 from tests.support import tools
 from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.charts import packed
@@ -107,3 +108,12 @@ def test_mise_shims_follow_a_configuration_above_the_project(tmp_path):
     assert deployed_acl(world) == "private"
     assert "chart" in world.published()
     assert "script" in world.ran()
+
+
+@pytest.mark.parametrize("directory", ["system", "elsewhere"], ids=["no version", "no asdf"])
+def test_plain_manifests_render_although_asdfs_shims_fail(tmp_path, directory):
+    install_asdf(tmp_path, directory)
+    world = PublicationWorld(tmp_path).bind("").write(WEB, RELEASE.partition("---")[0] + "---\n" + SETTINGS)
+    world.environ["PATH"] = f"{tmp_path}/shims:{tmp_path}/system:{SYSTEM_PATH}"
+
+    assert set(world.initialise().reconcile().verdicts().values()) == {"executed"}

@@ -1,0 +1,57 @@
+"""The programs that asdf's shims select are found without the shims."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from nyl.core.process.shims import path_with_selected
+
+SHIM = '#!/usr/bin/env bash\n# asdf-plugin: {0} 1.0.0\n# asdf-plugin: {0} 2.0.0\nexec {1} exec "{0}" "$@"'
+PROGRAMS = ("helm", "kustomize")
+
+
+def install(file: Path, text: str = "#!/bin/sh\n") -> None:
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(text)
+    file.chmod(0o755)
+
+
+def install_asdf(root: Path, directory: str = "system", command: str = "asdf", **selected: str) -> None:
+    """Install shims that start `command`, and an asdf that selects a directory for some programs."""
+    for program in PROGRAMS:
+        install(root / "shims" / program, SHIM.format(program, command))
+        install(root / "system" / program)
+        install(root / f"{program}-2" / program)
+    cases = "".join(f'"which {program}") echo {root / name / program};; ' for program, name in selected.items())
+    install(root / directory / "asdf", f'#!/bin/sh\ncase "$*" in {cases}*) exit 1;; esac\n')
+
+
+def found(root: Path) -> list[str]:
+    """Return the directories in which Helm and Kustomize are found."""
+    path = path_with_selected(PROGRAMS, {"PATH": f"{root}/shims:{root}/system"})
+    return [Path(shutil.which(program, path=path)).parent.name for program in PROGRAMS]
+
+
+@pytest.mark.parametrize("helm", ["helm-2", "system"])
+@pytest.mark.parametrize("kustomize", ["kustomize-2", "system"])
+def test_each_program_has_its_selected_version(tmp_path: Path, helm: str, kustomize: str) -> None:
+    install_asdf(tmp_path, helm=helm, kustomize=kustomize)
+    assert found(tmp_path) == [helm, kustomize]
+
+
+def test_a_shim_from_before_asdf_0_16_needs_no_asdf_on_path(tmp_path: Path) -> None:
+    install_asdf(tmp_path, ".asdf", f"{tmp_path}/.asdf/asdf", helm="helm-2", kustomize="kustomize-2")
+    assert found(tmp_path) == ["helm-2", "kustomize-2"]
+
+
+def test_a_wrapper_that_calls_asdf_is_kept(tmp_path: Path) -> None:
+    install_asdf(tmp_path, helm="helm-2", kustomize="kustomize-2")
+    install(tmp_path / "shims/helm", '#!/bin/sh\nexec asdf exec helm --debug "$@"\n')
+    assert found(tmp_path) == ["shims", "kustomize-2"]
+
+
+@pytest.mark.parametrize("directory", ["system", "elsewhere"], ids=["no version", "no asdf"])
+def test_a_shim_that_selects_no_version_is_kept(tmp_path: Path, directory: str) -> None:
+    install_asdf(tmp_path, directory)
+    assert found(tmp_path) == ["shims", "shims"]
