@@ -35,6 +35,9 @@ if TYPE_CHECKING:
     from nyl.units.source_project import SourceProject
     from nyl.units.stopping import StopRequest
 
+_DENIED_START = ("permission denied", "fork/exec ")
+"""Signs that a tool could not start a program. Terraform's line is so long that its reason is often truncated."""
+
 
 def _discard_output(_line: str) -> None:
     """Discard a line of output."""
@@ -186,7 +189,7 @@ class UnitContext:
     ) -> ToolResult:
         from nyl.core.process.shims import with_trusted_paths
         from nyl.core.process.supervision import ToolCall
-        from nyl.core.process.tools import run_tool
+        from nyl.core.process.tools import NOEXEC_FIX, is_noexec, run_tool
 
         transcript = Transcript(lines, self.masker)
         call = ToolCall(
@@ -210,6 +213,10 @@ class UnitContext:
             return replace(result, start_error=self.masker.mask(result.start_error))
         lines.mask_again(self.masker)
         tail = lines.lines
+        # A shell that cannot start a script, or Terraform a provider, does not mention the mount.
+        was_denied = result.exit_code != 0 and any(sign in lines.text.lower() for sign in _DENIED_START)
+        if was_denied and is_noexec(self.temporary):
+            self.warn("The temporary directory is mounted with `noexec`, so programs in it cannot start.", NOEXEC_FIX)
         return replace(result, last_line=tail[-1] if tail else "", last_lines=tail, last_output=lines.text)
 
     def located(self, path: str, source: str = "") -> Path:

@@ -17,6 +17,7 @@ from nyl.core.process.watchdog import open_pipe, watchdog
 from nyl.core.tool_result import NOT_ON_PATH, ToolResult
 from nyl.core.tracing import trace_command
 
+NOEXEC_FIX = "set TMPDIR to a directory that allows running programs"
 _REASONS = {
     errno.ENOENT: "the program or its shebang interpreter was not found",
     errno.EACCES: "it is not an executable file",
@@ -46,6 +47,14 @@ def run_tool(call: ToolCall) -> ToolResult:
             raise
         process.returncode = result.exit_code or 0  # Popen cannot know that the process is reaped
         return result
+
+
+def is_noexec(path: Path) -> bool:
+    """Return whether a path is on a file system that is mounted with `noexec`. Only Linux reports this."""
+    try:
+        return bool(os.statvfs(path).f_flag & getattr(os, "ST_NOEXEC", 0))
+    except OSError:
+        return False
 
 
 def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], int, int | None]":  # noqa: TID251
@@ -103,6 +112,8 @@ def _start_error(call: ToolCall, error: OSError | ValueError) -> str:
         if "/" in program and file.is_file():
             if error.errno == errno.EACCES and not file.stat().st_mode & 0o111:
                 return f"the file is not executable; run `chmod +x {shlex.quote(program)}` and commit the change"
+            if error.errno == errno.EACCES and is_noexec(file):
+                return _noexec_reason(file)
             with file.open("rb") as script:
                 if error.errno == errno.ENOENT and script.readline(256).endswith(b"\r\n"):
                     return "the script has CRLF line endings; convert them to LF and commit the change"
@@ -113,3 +124,9 @@ def _start_error(call: ToolCall, error: OSError | ValueError) -> str:
     if error.errno == errno.ENOENT and "/" not in program:
         return f"the program {NOT_ON_PATH}"
     return _REASONS.get(error.errno or 0, error.strerror or "unknown operating system error")
+
+
+def _noexec_reason(file: Path) -> str:
+    if file.resolve().is_relative_to(Path(tempfile.gettempdir()).resolve()):
+        return f"the temporary directory is mounted with `noexec`; {NOEXEC_FIX}"
+    return "its file system is mounted with `noexec`; move the program to another one"
