@@ -1,6 +1,7 @@
 """The inputs, mock outputs and settings of Terragrunt units."""
 
 import json
+import socket
 import subprocess
 from functools import partial
 from pathlib import Path
@@ -376,6 +377,15 @@ def test_a_denied_state_is_reported_instead_of_the_unknown_variable(context: str
     assert not is_missing_output("\n".join(lines))
 
 
+@pytest.mark.parametrize("error", ["Failed to get existing workspaces", "Error loading state", "killed"])
+@pytest.mark.parametrize("end", ['" in ../net', '\n  hunter2" in ../net', ""], ids=["whole", "multiline", "truncated"])
+def test_a_dependencys_error_omits_its_backend_options(end: str, error: str) -> None:
+    command = f'Failed to execute "tofu init -backend-config=password=hunter2{end}'
+    lines = dependency_error(f'error occurred:\n* resolving dependency "net" outputs: {command}\n  {error}')
+    assert lines[0].startswith('resolving dependency "net"')
+    assert "hunter2" not in "".join(lines)
+
+
 class Terragrunt(Module):
     """The unit infra/db, with the directory infra/net as a possible dependency."""
 
@@ -525,3 +535,29 @@ def test_the_workspace_that_a_hook_selects_is_claimed(module: Terragrunt) -> Non
     module.configure(text)
     module.applied()
     assert claimed == {f"Terraform state {module.state.parent}/blue/terraform.tfstate"}
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("directory", ["db", "net"], ids=["unit", "dependency"])
+def test_a_backends_error_is_reported_without_its_password(module: Terragrunt, directory: str) -> None:
+    module.configure('dependency "net" { config_path = "../net" }\n' + USES_ID)
+    module.write(LOCAL.replace("local", "http"), f"infra/{directory}/main.tf")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        config = f'{{ address = "{address}", retry_max = 0, password = "hunter2\\nhunter2" }}'
+        backend = f'remote_state {{\n backend = "http"\n disable_dependency_optimization = true\n config = {config}\n}}'
+        module.write(backend, f"infra/{directory}/terragrunt.hcl")
+        outcome = module.look()
+
+    assert "Error refreshing state" in outcome.message
+    assert "hunter2" not in outcome.message + outcome.detail
+
+
+@pytest.mark.tools
+def test_a_hook_that_prints_a_plain_error_is_still_named(module: Terragrunt) -> None:
+    failing = 'execute = ["sh", "-c", "echo Failed to log in >&2; exit 1"]'
+    module.configure(terraform("before_hook", 'commands = ["init"]', failing))
+    outcome = module.look()
+    assert 'Hook "x"' in outcome.message
+    assert "Failed to log in" in outcome.detail

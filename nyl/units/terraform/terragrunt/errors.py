@@ -1,12 +1,16 @@
 """Find the cause of a failure in Terragrunt's output."""
 
 import re
+from itertools import dropwhile
 
+ERROR_STARTS = ("Error", "Failed to ")
+"""How the tool's errors start. Those of a backend often lack the usual `Error: `."""
 _ENTRY = re.compile(r"^\* (.*(?:\n(?: .*|$))*)", re.MULTILINE)
 """An entry in Terragrunt's final list of errors, with its indented lines."""
 _CONSEQUENCE = 'There is no variable named "dependency"'
 _READS_DEPENDENCY = re.compile(r'resolving dependency |Failed to execute "[^"]* (init|output)\b[^"]*" in \.\./')
 _COMMAND = re.compile(r'Failed to execute ".*" in (.+?)(?:/\.terragrunt-cache/|$)')
+_BACKEND_OPTIONS = re.compile(r' -backend-config.*?(?=" in [./]|$)')
 _MISSING_OUTPUT = re.compile(
     r" has no outputs$|^Error: (Unsupported attribute|Invalid index)\n.*\n.*\boutputs\b", re.MULTILINE
 )
@@ -22,6 +26,10 @@ def dependency_error(output: str) -> list[str]:
             continue
         if _CONSEQUENCE in output or _READS_DEPENDENCY.match(entry):
             heading, *rest = (line.strip("╷│╵ ") for line in entry.split("\n"))
+            if " -backend-config" in heading:
+                # The options can contain the backend's password, or a key that continues on the next lines.
+                heading = _BACKEND_OPTIONS.sub("", heading)
+                rest = list(dropwhile(lambda line: not line.startswith(ERROR_STARTS), rest))
             return [_summary(heading, rest), *filter(None, rest)]
     return []
 
@@ -37,7 +45,7 @@ def _summary(heading: str, lines: list[str]) -> str:
     if is_unapplied:  # the heading has two absolute paths, so its end is often truncated
         return f"{dependency} has not been applied, or has no outputs"
     context, has_command, _ = heading.partition("Failed to execute ")
-    error = next((line for line in lines if line.startswith("Error")), None)
+    error = next((line for line in lines if line.startswith(ERROR_STARTS)), None)
     if not (has_command and error):
         return heading
     if command := _COMMAND.match(heading):

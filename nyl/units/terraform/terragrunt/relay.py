@@ -22,6 +22,8 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 SETTINGS = "NYL_TERRAGRUNT"
+UNIT_LIBRARY_PATH = "NYL_UNIT_LIBRARY_PATH"
+"""Set if LD_LIBRARY_PATH was changed to start Python. Contains `=` and the unit's value, if the unit has one."""
 LAUNCH = "--launch"
 CACHE = ".terragrunt-cache"
 CALL = "call.json"
@@ -41,6 +43,7 @@ _TOOL_STDOUT = 9
 
 def main(arguments: list[str]) -> int:
     """Start Terragrunt, or run one of its calls of the tool."""
+    _restore_library_path()
     if arguments[:1] == [LAUNCH]:
         os.dup2(1, _TOOL_STDOUT)
         os.dup2(2, 1)
@@ -52,6 +55,15 @@ def main(arguments: list[str]) -> int:
         if arguments[:1] == settings["expected"][:1] and set(arguments).issuperset(settings["expected"]):
             return _run_own(settings, arguments[1:])
     return _become([settings["tool"], *arguments])
+
+
+def _restore_library_path() -> None:
+    """Keep Python's libraries from the tool and the hooks. Its OpenSSL could break `ssh`, for example."""
+    saved = os.environ.pop(UNIT_LIBRARY_PATH, None)
+    if saved:
+        os.environ["LD_LIBRARY_PATH"] = saved.removeprefix("=")
+    elif saved is not None:
+        os.environ.pop("LD_LIBRARY_PATH", None)
 
 
 def _become(argv: list[str]) -> NoReturn:

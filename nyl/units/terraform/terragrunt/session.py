@@ -7,7 +7,10 @@ that Terragrunt gave it last. They trigger no hooks and read no dependencies.
 import json
 import os
 import re
+import shlex
+import shutil
 import sys
+import sysconfig
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -35,12 +38,12 @@ from nyl.units.terraform.terragrunt.checks import (
     shared_variables,
     spec_problems,
 )
-from nyl.units.terraform.terragrunt.errors import dependency_error, is_missing_output
+from nyl.units.terraform.terragrunt.errors import ERROR_STARTS, dependency_error, is_missing_output
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.withheld import STOPPING, options_in
 
 _PYTHON = "nyl-python"
-"""A link to the interpreter on PATH, because a shebang cannot contain spaces."""
+"""The interpreter's name on PATH, because a shebang cannot contain spaces."""
 _SETTINGS = {
     **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
     # A saved plan cannot be applied twice, and nyl manages the provider cache and records the dependencies' outputs.
@@ -188,7 +191,7 @@ class TerragruntSession:
             if os.path.lexists(stale):
                 remove(stale)
         (self._records / "bin").mkdir(mode=0o700, parents=True)
-        (self._records / "bin" / _PYTHON).symlink_to(os.path.realpath(sys.executable))
+        install_python(self._records / "bin" / _PYTHON)
         self._relay.write_bytes(f"#!/usr/bin/env {_PYTHON}\n".encode() + Path(relay.__file__).read_bytes())
         self._relay.chmod(0o700)
 
@@ -243,7 +246,10 @@ class TerragruntSession:
         """Return a result whose last lines have paths from the repository root, and each error only once."""
         lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
         end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
-        is_repeated = any(line.startswith("Error: ") for line in lines[:end])
+        # The summary of the tool's failure quotes its command line, which can contain the backend's password.
+        # If a hook failed instead, only the summary names it.
+        starts = "Error: " if self._is_at_fault else ERROR_STARTS
+        is_repeated = any(line.startswith(starts) for line in lines[:end])
         return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
 
 
@@ -259,6 +265,34 @@ def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path
     if not (block and block["if"] and lists_action(block["actions"] or (), command)):
         return None
     return Exclusion("an `exclude` block", bool(block.get("exclude_dependencies")))
+
+
+def install_python(command: Path) -> None:
+    """Create a command that starts nyl's interpreter in a unit's environment. Raises OSError."""
+    python = os.path.realpath(sys.executable)
+    libraries = _moved_libraries()
+    bash = shutil.which("bash", path=os.defpath)
+    if libraries is None or bash is None:
+        command.symlink_to(python)
+        return
+    # Unlike sh, Bash keeps variables with a hyphen in their name. With -p, it ignores BASH_ENV.
+    script = (
+        f"#!{bash} -p\n"
+        f'export {relay.UNIT_LIBRARY_PATH}="${{LD_LIBRARY_PATH+=$LD_LIBRARY_PATH}}"\n'
+        f'export LD_LIBRARY_PATH={shlex.quote(str(libraries))}"${{LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}}"\n'
+        f'exec {shlex.quote(python)} "$@"\n'
+    )
+    command.write_bytes(os.fsencode(script))
+    command.chmod(0o700)
+
+
+def _moved_libraries() -> Path | None:
+    """Return libpython's directory if Python was built for another, like setup-python's on a self-hosted runner."""
+    libraries = Path(sys.base_prefix, "lib").resolve()
+    built_for = Path(sysconfig.get_config_var("LIBDIR") or libraries).resolve()
+    if libraries != built_for and any(libraries.glob("libpython*.so*")):
+        return libraries
+    return None
 
 
 def _before_any_effect(message: str) -> TerraformError:
