@@ -125,6 +125,8 @@ def _locate(
     path = draft.substitute(entry, source)
     if "://" in path:
         fix = "commit the file to the repository and refer to it by its path"
+        if path.startswith(("secrets://", "secrets+")):  # helm-secrets also has schemes such as `secrets+age-import`.
+            fix = "leave this Application in Argo CD, because nyl would commit the decrypted values to Git"
         raise NotConvertible(f"It reads a values file from a {path.partition(':')[0]}:// URL.", fix)
     return checkout, repository_path(repository_path("", source.path) if checkout else "", path)
 

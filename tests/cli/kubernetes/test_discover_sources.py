@@ -158,3 +158,12 @@ def test_a_tag_is_not_read_from_the_working_tree(world: World) -> None:
     results = adopt(world, [application(world, ref, source | {"targetRevision": ref}) for ref in ("v1", "staging")])
     assert rendered(world)["v1"][1][0]["metadata"]["name"] == "old"
     assert "It follows staging" in results["staging"]["review"][0]["problem"]
+
+
+@pytest.mark.slow
+def test_an_application_with_helm_secrets_is_advised_to_stay_in_argo_cd(world: World) -> None:
+    world.write("chart/Chart.yaml", "{apiVersion: v2, name: web, version: 1.0.0}").commit()
+    urls = {"sops": "secrets://a.yaml", "age": "secrets+age-import:///key?a.yaml", "web": "https://127.0.0.1/a.yaml"}
+    sources = {name: {"path": "chart", "helm": {"valueFiles": [url]}} for name, url in urls.items()}
+    results = adopt(world, [application(world, name, source) for name, source in sources.items()])
+    assert {name for name in urls if "leave this Application in Argo CD" in str(results[name])} == {"sops", "age"}
