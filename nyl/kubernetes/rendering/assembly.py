@@ -291,19 +291,21 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
 
 
 def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]:
-    """Yield one NYL-KIND-SCOPE-UNKNOWN warning per kind with an unknown scope."""
+    """Yield one NYL-KIND-SCOPE-UNKNOWN warning per unknown kind that lacks a namespace or may be a typo."""
     unknown = {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
     for release in releases if unknown else ():
         for facts in release.files.values():
             identity = facts.identity
             if identity is None or (identity.group, identity.kind) not in unknown:
                 continue
+            if identity.namespace and not _similar_kind(identity.group, identity.kind):
+                continue
             unknown.discard((identity.group, identity.kind))
             yield Diagnostic(
                 Code.KIND_SCOPE_UNKNOWN,
                 f"{facts.origin}: cannot determine whether kind {identity.kind} ({identity.group or 'v1'}) is "
                 "namespaced, so no default namespace is set.",
-                _unknown_kind_fix(identity.group, identity.kind),
+                _unknown_kind_fix(identity),
                 Severity.WARNING,
                 location=Location.parse(facts.origin),
             )
@@ -469,7 +471,13 @@ def _overlap_error(plan: TargetPlan, first: ReleaseAddress, second: ReleaseAddre
     )
 
 
-def _unknown_kind_fix(group: str, kind: str) -> str:
-    fix = "add the kind's CustomResourceDefinition to the target, or set `metadata.namespace` explicitly"
-    close = nearest(kind, [known for api_group, known in BUILT_IN_SCOPES if api_group == group])
+def _similar_kind(group: str, kind: str) -> str | None:
+    return nearest(kind, [known for api_group, known in BUILT_IN_SCOPES if api_group == group])
+
+
+def _unknown_kind_fix(identity: ObjectIdentity) -> str:
+    fix = "add the kind's CustomResourceDefinition to the target"
+    if not identity.namespace:
+        fix += ", or set `metadata.namespace` explicitly"
+    close = _similar_kind(identity.group, identity.kind)
     return f"did you mean {close}? Otherwise {fix}" if close else fix

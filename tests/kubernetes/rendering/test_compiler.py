@@ -165,6 +165,13 @@ def test_a_kind_of_unknown_scope_is_warned_of_once(tmp_path: Path) -> None:
     assert [each.code for each in warnings] == [Code.KIND_SCOPE_UNKNOWN]
 
 
+def test_an_unknown_kind_with_a_namespace_is_warned_of_only_if_it_may_be_a_typo(tmp_path: Path) -> None:
+    thing = THING.replace("name: it", "name: it, namespace: web")
+    mistyped = thing.replace("example.com", "apps").replace("Thing", "Deploymnt")
+    (warning,) = site(tmp_path, applications__platform__web=RELEASE + thing + mistyped).compile().warnings
+    assert warning.fix == "did you mean Deployment? Otherwise add the kind's CustomResourceDefinition to the target"
+
+
 def test_a_mistyped_kind_of_kubernetes_is_warned_of_with_the_one_that_was_meant(tmp_path: Path) -> None:
     mistyped = "---\napiVersion: apps/v1\nkind: Deploymnt\nmetadata: {name: it}\n"
     (warning,) = site(tmp_path, applications__platform__web=RELEASE + mistyped).compile().warnings
