@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -29,6 +30,7 @@ from nyl.kubernetes.expansion.references import (
     KustomizeUse,
     RemoteUse,
     Use,
+    chart_reference,
     expandable,
 )
 from nyl.kubernetes.expansion.repositories import ChartRepositories
@@ -142,6 +144,8 @@ class Expander:
             dependencies.artifacts.update(part.artifacts)
             dependencies.links.update(part.links)
             dependencies.warnings.extend(part.warnings)
+            if part.includes_charts:
+                dependencies.tools.add(Helm.name)
             chain = (*item.chain, part.title)
             result.extend(_Item(inherit_metadata(manifest, item.manifest), chain) for manifest in part.manifests)
         problems.raise_any()
@@ -177,7 +181,7 @@ class Expander:
         with locate_errors(manifest.location):
             directory = build.add(use.path, context.project.files, context.project.folder)
             if context.only_inputs:
-                return _Part(use.title, (), build.sources, frozenset(build.folders), build.artifacts, (), build.links)
+                return self._build_inputs(manifest, use, build, context)
             try:
                 first = self._kustomize.build(build.files, directory, charts)
             except ValueError as error:
@@ -195,9 +199,19 @@ class Expander:
         ]
         varying = next((chart for chart, outputs in charts.renders if len(outputs) > 1), call)
         objects = stable_objects(varying, renders, warnings)
-        return _Part(
-            use.title, objects, build.sources, frozenset(build.folders), build.artifacts, warnings, build.links
-        )
+        return replace(_part_of(use, build), manifests=objects, warnings=warnings, includes_charts=bool(charts.renders))
+
+    def _build_inputs(
+        self, manifest: Manifest, use: KustomizeUse, build: KustomizeInput, context: ExpansionContext
+    ) -> "_Part":
+        for declared in build.charts:
+            if not declared.is_pulled:
+                continue
+            # A patch may replace this version. A missing input only causes a render, which reports any real error.
+            with suppress(NylError):
+                reference = chart_reference(declared.repository, declared.name, declared.version)
+                build.artifacts.update(self._charts.inputs(reference, context.project, manifest.location).artifacts)
+        return replace(_part_of(use, build), includes_charts=bool(build.charts))
 
     def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> "_Part":
         chart = self._charts.inputs(use.reference, context.project, manifest.location)
@@ -268,11 +282,17 @@ class _Part(Struct, frozen=True):
     artifacts: Mapping[str, str] = {}
     warnings: Sequence[Diagnostic] = ()
     links: Mapping[str, str] = {}
+    includes_charts: bool = False
+    """Whether a kustomization also needs Helm."""
+
+
+def _part_of(use: KustomizeUse, build: KustomizeInput) -> _Part:
+    return _Part(use.title, (), build.sources, frozenset(build.folders), build.artifacts, (), build.links)
 
 
 def _tools(use: Use) -> set[str]:
-    """Return the programs that a document may run. A kustomization can include charts."""
-    tools = set() if isinstance(use, RemoteUse) else {Helm.name}
+    """Return the programs that a document always runs."""
+    tools = {Helm.name} if isinstance(use, ChartUse) else set()
     if isinstance(use, KustomizeUse) or use.patches:
         tools.add(Kustomize.name)
     return tools

@@ -32,6 +32,7 @@ from nyl.kubernetes.expansion.kustomize_files import (
     FILE_NAMES,
     REMOTE,
     RESOURCE_FIELDS,
+    DeclaredChart,
     KustomizationFiles,
     parse_kustomization,
     resource_entries,
@@ -110,13 +111,17 @@ class KustomizeInput:
     artifacts: dict[str, str] = field(default_factory=dict)
     unpinned_urls: set[str] = field(default_factory=set)
     links: dict[str, str] = field(default_factory=dict)
+    charts: list[DeclaredChart] = field(default_factory=list)
+    """The charts of the repository's own kustomizations, without those of remote bases."""
 
     def add(self, path: str, tree: WholeTree, project_directory: str) -> str:
         """Add a local directory or Git URL, and return its directory in `files`."""
         if REMOTE.match(path):
             return self._add_repository(path)
         reader = TreeReader(tree, self.sources, self.folders, self.links)
-        directory, files = KustomizationFiles(reader).collect(local_path(path, project_directory))
+        collector = KustomizationFiles(reader)
+        directory, files = collector.collect(local_path(path, project_directory))
+        self.charts += collector.charts
         return self._mount(files, "repository", directory)
 
     def _add_repository(self, url: str) -> str:

@@ -16,6 +16,7 @@ from nyl.kubernetes.expansion.local_charts import ChartContent
 from nyl.kubernetes.expansion.references import ChartReference, chart_reference
 
 HELM_OPTIONS = ("--enable-helm", "--helm-command", "/bin/sh")
+PULLED_SCHEMES = ("https://", "http://", "oci://")
 _SCRIPTS = {
     "version": "echo v3.17.0\n",
     "pull": "printf '%s\\0' pull \"$@\" > request\nexit 1\n",
@@ -98,7 +99,7 @@ class KustomizeCharts:
         repository = "".join(options["--repo"])
         if not repository:
             repository, _, name = name.rpartition("/")
-        if not repository.startswith(("https://", "http://", "oci://")):
+        if not repository.startswith(PULLED_SCHEMES):
             raise ValueError(f"the `repo` of the chart {name} must be an https:// or oci:// URL")
         reference = chart_reference(repository, name, "".join(options["--version"]))
         directory = _inside(root, f"{options['--untardir'][0]}/{name}")

@@ -11,8 +11,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
+from msgspec import Struct
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.kubernetes.expansion.kustomize_charts import PULLED_SCHEMES
 from nyl.kubernetes.expansion.tree_reader import TreeReader
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 from nyl.project.files.paths import local_path
@@ -35,12 +38,27 @@ _PARENT = "nyl-parent"
 """Replaces `..` in the path of a copy."""
 
 
+class DeclaredChart(Struct, frozen=True):
+    """A chart as a kustomization declares it. A patch of its generator can make Kustomize use another one."""
+
+    repository: str
+    name: str
+    version: str
+    has_local_copy: bool
+
+    @property
+    def is_pulled(self) -> bool:
+        """Whether a build would download the chart."""
+        return not self.has_local_copy and self.repository.startswith(PULLED_SCHEMES)
+
+
 class KustomizationFiles:
     """The files of a kustomization and its local bases, by repository path."""
 
     def __init__(self, reader: TreeReader) -> None:
         self.reader = reader
         self.rewritten: dict[str, bytes] = {}
+        self.charts: list[DeclaredChart] = []
         self._visited: set[str] = set()
 
     def collect(self, directory: str) -> tuple[str, dict[str, bytes]]:
@@ -141,14 +159,17 @@ class _Kustomization:
         return _encode(rewritten) if rewritten != documents else None
 
     def _add_chart(self, chart: Mapping[str, Any], home: Any) -> None:
-        """Add a chart if the repository has it where Kustomize looks before it pulls."""
+        """Record a chart, and add its files if the repository has them where Kustomize looks before it pulls."""
         home = str(home or "charts")
         name = chart.get("name")
         if home.startswith("/") or not name:
             return
-        inner = f"{name}-{chart['version']}/{name}" if chart.get("version") and chart.get("repo") else str(name)
+        repository = str(chart.get("repo") or "")
+        version = str(chart.get("version") or "")
+        inner = f"{name}-{version}/{name}" if version and repository else str(name)
         folder = self._reader.resolve(local_path(f"{home}/{inner}", self._directory))
         contents = self._reader.directory(folder, self._reader.listing(folder), f"the chart in {folder}")
+        self._build.charts.append(DeclaredChart(repository, str(name), version, has_local_copy=bool(contents)))
         copy = local_path(f"{self._inside(home)}/{inner}", self._directory)
         self._files |= {posixpath.join(copy, path): data for path, data in contents.items()}
 

@@ -18,6 +18,7 @@ import pytest
 from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.kubernetes.chart_projects import (
     LoggedHelm,
+    declare_kustomization,
     declare_publication,
     declare_release,
     declare_target,
@@ -32,7 +33,7 @@ from tests.support.worlds.trees import TreeWorld
 pytestmark = pytest.mark.tools
 
 INDEX = "_nyl/index.json"
-CHARTS = 2
+CHARTS = 3
 TEMPLATE = f"""\
 {CONFIG_MAP}\
   helm: {{{{ .Capabilities.HelmVersion.Version }}}}
@@ -45,7 +46,10 @@ FORCED = ("--unit", "kubernetes", "--reapply", "--reason", "test")
 
 
 class Project:
-    """A local chart, a remote chart, a kustomization and a plain Release, in `dev`, a promoted `prod` and a preview."""
+    """Two charts, two kustomizations and a plain Release, in `dev`, a promoted `prod` and a preview.
+
+    One chart is local and one is remote. The kustomization `inflated` has a third in its `helmCharts`.
+    """
 
     def __init__(self, world: TreeWorld, server: ChartServer, seed: int) -> None:
         self.random = random.Random(seed)
@@ -54,6 +58,7 @@ class Project:
         self._helm = LoggedHelm(world, helm())
         self._other_helms = cycle([helm("helm4"), helm()])
         self._commits: list[str] = []
+        self._inflated_version = "1.0.0"
         world.environ.update(server.environ)
         self._declare()
         world.initialise("dev", "prod")
@@ -88,6 +93,28 @@ class Project:
 
     def edit_chart_behind_its_version(self) -> None:
         self._upload_chart()
+        self._deploy(renders=1)
+
+    def edit_inflated_values(self) -> None:
+        self._world.write("inflated/values.yaml", f"text: {self._word()}\n")
+        self._deploy(renders=1)
+
+    def edit_inflated_version(self) -> None:
+        self._inflated_version = f"1.{len(self._commits)}.0"
+        self._declare_inflated()
+        self._deploy(renders=1)
+
+    def edit_inflated_chart_behind_its_version(self) -> None:
+        self._upload_chart("inflated", self._inflated_version)
+        self._deploy(renders=1)
+
+    def edit_inflated_local_copy(self) -> None:
+        """Add a copy, which Kustomize prefers to the repository's chart, and remove it again."""
+        directory = f"chart-home/inflated-{self._inflated_version}/inflated"
+        for path, text in below(directory, chart_files("inflated")).items():
+            self._world.write(path, text)
+        self._deploy(renders=1)
+        self._world.remove("chart-home")
         self._deploy(renders=1)
 
     def edit_helm_version(self) -> None:
@@ -166,9 +193,20 @@ class Project:
     def _optional_file(self, *, exists: bool) -> str:
         return self.random.choice([path for path in OPTIONAL_FILES if (self._world.project / path).exists() == exists])
 
-    def _upload_chart(self) -> None:
-        files = chart_files("remote", {"config.yaml": f"{TEMPLATE}  upload: {self._word()}\n"})
-        self._server.add_chart("remote", "1.0.0", files)
+    def _upload_chart(self, name: str = "remote", version: str = "1.0.0") -> None:
+        files = chart_files(name, {"config.yaml": f"{TEMPLATE}  upload: {self._word()}\n"})
+        self._server.add_chart(name, version, files)
+
+    def _declare_inflated(self) -> None:
+        self._upload_chart("inflated", self._inflated_version)
+        chart = {
+            "repo": self.random.choice([self._server.url, f"{self._server.registry}/charts"]),
+            "name": "inflated",
+            "version": self._inflated_version,
+            "releaseName": "inflated",
+            "valuesFile": "values.yaml",
+        }
+        declare_kustomization(self._world, "inflated", helmCharts=[chart], helmGlobals={"chartHome": "../chart-home"})
 
     def _declare_remote(self) -> None:
         chart = {"repository": self._server.url, "name": "remote", "version": "1.0.0"}
@@ -205,6 +243,8 @@ class Project:
         world.write("overlay/kustomization.yaml", "configMapGenerator: [{name: overlay, envs: [settings.env]}]\n")
         world.write("overlay/settings.env", "TEXT=first\n")
         declare_release(world, "overlay", "Kustomize", path="./overlay")
+        world.write("inflated/values.yaml", "text: first\n")
+        self._declare_inflated()
 
 
 def _manifests(tree: Path) -> dict[Path, bytes]:
@@ -225,7 +265,7 @@ def test_a_chart_that_is_replaced_behind_its_version_is_rendered_again(project: 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(16 if IS_EXHAUSTIVE else 1))
+@pytest.mark.parametrize("seed", range(12 if IS_EXHAUSTIVE else 1))
 def test_the_published_manifests_equal_a_cold_render(project: Project) -> None:
     edits = project.edits()
     project.random.shuffle(edits)

@@ -59,6 +59,12 @@ def declare_release(
     world.write(f"applications/platform/{name}.yaml", head + document("k8s.nyl/v1", kind, name, **spec))
 
 
+def declare_kustomization(world: World, name: str, **fields: Any) -> None:
+    """Declare a Release that builds a kustomization with these fields, in the directory `name`."""
+    world.write(f"{name}/kustomization.yaml", yaml.safe_dump(fields))
+    declare_release(world, name, "Kustomize", path=f"./{name}")
+
+
 def declare_target(world: World, name: str, kubernetes: Mapping[str, Any] | None = None, **spec: Any) -> None:
     """Declare a DeploymentTarget with a separate Cluster and the branch `deploy/NAME`."""
     kubernetes = kubernetes or {"kubeVersion": "v1.33.0", "apiVersions": ["apps/v1"]}

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -10,10 +11,12 @@ from nyl.core.canonical import digest_bytes
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.units.driver import ReceiptFacts
-from tests.support.kubernetes.chart_projects import LoggedHelm, declare_release, document
+from tests.support.kubernetes.chart_projects import LoggedHelm, declare_kustomization, declare_release, document
 from tests.support.kubernetes.charts import CONFIG_MAP, below, chart_files
 from tests.support.kubernetes.publishing import UID, Publisher
 from tests.support.kubernetes.tools import helm
+from tests.support.servers.chart_server import ChartServer, chart_server
+from tests.support.tools import tool
 
 pytestmark = pytest.mark.tools
 
@@ -35,7 +38,7 @@ class Runners:
         declare_release(self.world, "api", chart={"name": "./chart"})
 
     def add_chart(self, name: str) -> None:
-        for path, text in below(name, chart_files(name)).items():
+        for path, text in below(name, chart_files(name.rpartition("/")[2])).items():
             self.world.write(path, text)
 
     def clear_cache(self) -> None:
@@ -167,3 +170,100 @@ def test_a_release_is_rendered_again_when_another_defines_its_kind(runners: Runn
     declare_release(runners.world, "crds", chart={"name": "./crds"})
     assert (runners.publish(), runners.publish()) == (2, 0)
     assert "platform/api/widget.example.com/api/one.yaml" in runners.index()["files"]
+
+
+# Kustomizations with charts
+
+
+@pytest.fixture
+def server(runners: Runners) -> Iterator[ChartServer]:
+    """A repository and registry with version 1.0.0 of the chart `db`."""
+    tool("kustomize")
+    with chart_server(runners.world.tmp) as server:
+        runners.world.environ.update(server.environ)
+        server.add_chart("db", "1.0.0", db_chart("first"))
+        yield server
+
+
+def db_chart(text: str) -> dict[str, str]:
+    return chart_files("db", values_yaml=f"text: {text}\n")
+
+
+def db_entry(repository: str, **fields: Any) -> dict[str, Any]:
+    return {"repo": repository, "name": "db", "version": "1.0.0", "releaseName": "db", **fields}
+
+
+def publish_db(runners: Runners) -> tuple[int, str]:
+    """Publish, and return the number of renders and the text in the Release `db`."""
+    renders = runners.publish()
+    return renders, runners.world.published("platform/db/configmap/db/db.yaml").split()[-1]
+
+
+@pytest.mark.parametrize("count", [2, pytest.param(15, marks=pytest.mark.long)])
+def test_an_edit_of_one_kustomization_with_a_chart_renders_one(
+    runners: Runners, server: ChartServer, count: int
+) -> None:
+    for number in range(count):
+        repository = f"{server.registry}/charts" if number % 2 else server.url
+        declare_kustomization(runners.world, f"db{number}", helmCharts=[db_entry(repository, namespace=f"db{number}")])
+    runners.publish()
+    declare_kustomization(runners.world, "db0", helmCharts=[db_entry(server.url, valuesInline={"text": "edited"})])
+    runners.publisher.reported.clear()
+
+    assert runners.publish() == 1
+    # The other one is the plain Release, which is never reused.
+    assert f"rendered 2 of {count + 2} Releases" in str(runners.publisher.reported)
+
+
+def test_a_kustomization_follows_its_charts_version_archive_and_local_copy(
+    runners: Runners, server: ChartServer
+) -> None:
+    declare_kustomization(runners.world, "db", helmCharts=[db_entry(server.url)])
+    runners.publish()
+    server.add_chart("db", "2.0.0", db_chart("second"))
+    assert publish_db(runners) == (0, "first")
+
+    declare_kustomization(runners.world, "db", helmCharts=[db_entry(server.url, version="2.0.0")])
+    assert publish_db(runners) == (1, "second")
+
+    server.add_chart("db", "2.0.0", db_chart("replaced"))
+    assert publish_db(runners) == (1, "replaced")
+
+    runners.add_chart("db/charts/db-2.0.0/db")
+    assert publish_db(runners) == (1, "none")
+    assert publish_db(runners) == (0, "none")
+
+    runners.world.remove("db/charts")
+    assert publish_db(runners) == (1, "replaced")
+
+
+@pytest.mark.parametrize("declared", ["1.0.0", "9.9.9"], ids=["existing", "missing"])
+def test_a_generator_follows_the_version_that_a_patch_sets(
+    runners: Runners, server: ChartServer, declared: str
+) -> None:
+    generator = {"apiVersion": "builtin", "kind": "HelmChartInflationGenerator", "metadata": {"name": "db"}}
+    patch = {"patch": json.dumps(generator | {"version": "2.0.0"})}
+    runners.world.write("db/generator/chart.yaml", json.dumps(generator | db_entry(server.url, version=declared)))
+    runners.world.write(
+        "db/generator/kustomization.yaml", json.dumps({"resources": ["chart.yaml"], "patches": [patch]})
+    )
+    declare_kustomization(runners.world, "db", generators=["generator"])
+    server.add_chart("db", "2.0.0", db_chart("second"))
+    runners.publish()
+
+    server.add_chart("db", "2.0.0", db_chart("replaced"))
+
+    assert publish_db(runners) == (1, "replaced")
+
+
+def test_a_git_repository_that_rendering_rejects_is_not_contacted(runners: Runners, server: ChartServer) -> None:
+    runners.world.environ["GIT_SSL_CAINFO"] = str(server.ca)
+    declare_kustomization(runners.world, "db", helmCharts=[db_entry(server.url)])
+    runners.publish()
+    server.requests.clear()
+    declare_kustomization(runners.world, "db", helmCharts=[db_entry(f"git+{server.url}/charts.git")])
+
+    with pytest.raises(NylError, match="must be an https:// or oci:// URL"):
+        runners.publish()
+
+    assert server.requests == []
