@@ -33,6 +33,15 @@ def test_a_pending_plan_and_comment_deploy(world: World, release: str) -> None:
     assert published_level(world) == "LEVEL: debug", log
 
 
+def test_a_pending_comment_deploys_with_a_new_plan(world: World, release: str) -> None:
+    plan = world.tmp / "plan.json"
+    plan.write_text(world.plan().stdout)
+
+    log = deploy_merge(world, "dev", FIXTURE / release / "generator/comment.md", plan)
+
+    assert published_level(world) == "LEVEL: debug", log
+
+
 def test_an_approved_digest_deploys(world: World, release: str) -> None:
     plan = json.loads((FIXTURE / release / "generator/plan.json").read_text())
     digest = plan["environments"]["dev"]["units"]["kubernetes"]["changeDigest"]
