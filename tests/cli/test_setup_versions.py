@@ -8,6 +8,7 @@ import yaml
 from nyl.project.scaffold.github_workflows import setup_action
 from nyl.project.scaffold.workflow_check import SETUP_ACTION, lacks_tool, lacks_version
 from tests.engine.projects import workspace
+from tests.support.kubernetes.chart_projects import declare_target
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
@@ -168,3 +169,13 @@ def test_a_tool_that_a_later_unit_needs_is_reported_until_the_setup_action_insta
 def test_a_tool_is_lacking_only_if_no_runner_or_step_can_provide_it(job: str, step: str, is_lacking: bool) -> None:
     files = {".github/workflows/nyl-deploy.yml": job, SETUP_ACTION: setup_action(None, ()) + step}
     assert lacks_tool(files, "Terraform") == is_lacking
+
+
+@pytest.mark.parametrize(
+    ("local", "pinned"),
+    [("v3.19.2+g8766e71", "v3.19.2"), ("v4.1.4", "v4.1.4"), ("", "v4.2.0"), ("v3.19", "v4.2.0"), ("v2.17.0", "v4.2.0")],
+)
+def test_helm_is_pinned_to_the_installed_release(world: World, local: str, pinned: str) -> None:
+    declare_target(world, "dev")
+    action = yaml.safe_load(setup_action(workspace(world).worktree, [world.root], helm_version=local))
+    assert [step["with"] for step in action["runs"]["steps"] if "with" in step] == [{"version": pinned}]

@@ -74,9 +74,24 @@ def missing_tool_warnings(workspace: Workspace) -> Iterator[Diagnostic]:
     return tool_warnings(workspace.root, units, project)
 
 
+def installed_helm(workspace: Workspace) -> str:
+    """Return the version of the Helm on PATH, or '' if there is none or the project has no Kubernetes resources."""
+    if workspace.worktree.kubernetes.is_empty:
+        return ""
+    from nyl.kubernetes.expansion.helm import helm_identity, version_number
+
+    return version_number(helm_identity(workspace.environ))
+
+
 def update_github(workspace: Workspace, action: str | None, *, check_only: bool, force: bool) -> Report:
     """Regenerate the files, or report why they were left alone. Raises the project's errors before any change."""
-    update = plan_update(workspace.repository, workspace.worktree, action, lambda new: project_usage(workspace, new))
+    update = plan_update(
+        workspace.repository,
+        workspace.worktree,
+        action,
+        lambda new: project_usage(workspace, new),
+        helm_version=installed_helm(workspace),
+    )
     errors = tuple(_refusals(update, check_only=check_only, force=force))
     if not errors:
         apply_update(workspace.root, update)

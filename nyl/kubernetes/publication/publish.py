@@ -11,7 +11,7 @@ from msgspec import Struct
 
 import nyl
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.git.updates import always
@@ -36,6 +36,7 @@ from nyl.kubernetes.publication.removals import (
     restoration_warnings,
 )
 from nyl.kubernetes.publication.tree_update import TreeUpdate, foreign_tree, tree_update
+from nyl.kubernetes.rendering.reuse import ToolChange, tool_changes
 
 _RESERVED = (".git", ".github")
 """Top-level directories that Git or the Git host interprets. Rendered files are never written there."""
@@ -85,7 +86,7 @@ def update_warnings(
     declarations: Declarations,
     other_users: OtherUsers = no_other_users,
 ) -> list[Diagnostic]:
-    """Return the warnings about what Argo CD will do with an update."""
+    """Return the warnings about what Argo CD will do with an update, and about tools that may have caused it."""
     changes = update.changes
     new = TreeFiles.rendered(tree)
     if changes.is_empty:
@@ -99,7 +100,19 @@ def update_warnings(
         warnings += removal_warnings(TreeFiles.published(published), new, other_users)
     if published.index and (restored := set(published.index.unconfirmed) - set(update.index.unconfirmed)):
         warnings += restoration_warnings(new, restored)
+    if published.index:
+        warnings += map(_tool_warning, tool_changes(published.index, update.index, changes.changed))
     return warnings
+
+
+def _tool_warning(change: ToolChange) -> Diagnostic:
+    return Diagnostic(
+        Code.RENDERER_CHANGED,
+        f"The published tree was rendered with {change.tool} {change.before}, but this run uses {change.after}. "
+        "That can change Releases that no one edited.",
+        f"check the diffs for unintended changes, or install {change.tool} {change.before}",
+        Severity.WARNING,
+    )
 
 
 def publish(

@@ -6,7 +6,7 @@ Any difference causes a render. That includes inputs that only a tool's output r
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property
 from itertools import groupby
 from typing import Any, Protocol
@@ -72,6 +72,18 @@ class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
     defined_kinds: dict[str, KindScope] = {}
     used_kinds: dict[str, KindScope | None] = {}
     warnings: list[_Warning] = []
+
+    @property
+    def files(self) -> set[str]:
+        return {path for document in self.documents for path in document.files}
+
+
+class ToolChange(Struct, frozen=True, order=True):
+    """A tool's versions in two renderings, without a build suffix such as `+g3d8990f`."""
+
+    tool: str
+    before: str
+    after: str
 
 
 class PublishedReleases(Struct, frozen=True, dict=True):
@@ -151,6 +163,41 @@ def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) 
         ],
     )
     return dict(msgspec.to_builtins(record))
+
+
+def tool_changes(old: Index, new: Index, changed_paths: Collection[str]) -> list[ToolChange]:
+    """Return the tools that have another major or minor version, and that a Release with changed files uses."""
+    found = set[ToolChange]()
+    for address in old.releases.keys() & new.releases.keys():
+        try:
+            before = msgspec.convert(old.releases[address], _Record)
+            after = msgspec.convert(new.releases[address], _Record)
+        except msgspec.ValidationError:
+            continue  # The record has another version's format.
+        changes = _version_changes(before, after)
+        if changes and _has_changed_files(before, after, changed_paths):
+            found.update(changes)
+    return sorted(found)
+
+
+def _version_changes(before: _Record, after: _Record) -> list[ToolChange]:
+    changes = []
+    for tool in (before.versions.keys() & after.versions.keys()) - {"nyl"}:
+        old = before.versions[tool].partition("+")[0]
+        new = after.versions[tool].partition("+")[0]
+        if _major_and_minor(old) != _major_and_minor(new):
+            changes.append(ToolChange(tool, old, new))
+    return changes
+
+
+def _major_and_minor(version: str) -> list[str]:
+    return version.removeprefix("v").split(".")[:2]
+
+
+def _has_changed_files(before: _Record, after: _Record, changed_paths: Collection[str]) -> bool:
+    # A record lacks the Release's directory, but an object's kind, namespace and name identify it in the tree.
+    endings = tuple(f"/{path}" for path in after.files)
+    return before.files != after.files or any(path.endswith(endings) for path in changed_paths)
 
 
 def _digest(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> str:
