@@ -238,6 +238,7 @@ def _unit(unit: UnitReport) -> Document:
         {
             "cause": unit.cause,
             "suspect": (unit.stop is not None and unit.stop.is_suspect) or None,
+            "planMayVary": (unit.stop is not None and unit.stop.plan_may_vary) or None,
             "movedFrom": unit.moved_from,
             "executionKey": unit.execution_key,
             "outputs": unit.outputs,

@@ -581,4 +581,4 @@ def _objection(
 
 
 def _exceeded(stop: Stop, planned: Planned) -> LimitExceeded:
-    return LimitExceeded(planned.digest, stop.text, replace(planned, document=None), stop.cause)
+    return LimitExceeded(planned.digest, stop.text, replace(planned, document=None), stop.cause, stop.plan_may_vary)

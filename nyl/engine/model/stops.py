@@ -114,6 +114,8 @@ class Stop(Struct, frozen=True):
     """For a unit that is held without a hold, the setting in its files that excludes it."""
     is_suspect: bool = False
     """For a plan that awaits approval, whether a hold could only keep a broken version."""
+    plan_may_vary: bool = False
+    """Whether a value that differs in each job could explain the stop. No approval would then lift it."""
 
     @property
     def needs_consent(self) -> bool:

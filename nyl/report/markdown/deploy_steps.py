@@ -14,7 +14,7 @@ from nyl.report.incidents import NEXT_MERGE
 from nyl.report.markdown.budget import MarkdownContext, joined
 from nyl.report.markdown.escape import code
 from nyl.report.markdown.problems import linked_prose
-from nyl.report.markdown.workflow_approvals import WaitingUnit, digests_input
+from nyl.report.markdown.workflow_approvals import WaitingUnit, digests_input, varying_plan_note
 from nyl.report.markdown.workflow_hints import workflow_for
 from nyl.units.outcomes import ResourceAction
 
@@ -68,6 +68,7 @@ def result_steps(
         paragraphs.append(f"Review the plans. To apply them, run {linked_prose(workflow_for(approval, context))}.")
     if any(unit.digest is None for unit in waiting):
         paragraphs.append(f"To plan the units that have no digest yet, run {again}.")
+    paragraphs.append(varying_plan_note(waiting))
     if destroying := [unit.name for unit in waiting if _can_be_held(section["units"][unit.name])]:
         holds = (command("hold", environment, unit=unit, reason=ROLLBACK_REASON) for unit in destroying)
         steps = [linked_prose(workflow_for(hold, context)) for hold in holds]

@@ -6,11 +6,12 @@ from typing import Any
 
 from msgspec import Struct, convert
 
+from nyl.core.manual import VARYING_PLANS
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import guarded
-from nyl.report.markdown.budget import MarkdownContext, linked
+from nyl.report.markdown.budget import MarkdownContext, joined, linked
 from nyl.report.markdown.escape import code, fence, html_code, plan_fence
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.plan_sections import SectionedPlan
@@ -44,6 +45,7 @@ class WaitingUnit(Struct, frozen=True):
     sections: tuple[PlanSection, ...] = ()
     resources: tuple[ResourceChange, ...] = ()
     is_teardown: bool = False
+    plan_may_vary: bool = False
 
 
 def approval_digest(planned: _Json) -> str | None:
@@ -61,7 +63,7 @@ def waiting_units(results: Mapping[str, _Json], planned: Mapping[str, _Json]) ->
             continue
         # The reconcile's own plan is newer than the plan file's.
         if "changeDigest" in unit:
-            yield WaitingUnit(name, unit["changeDigest"])
+            yield WaitingUnit(name, unit["changeDigest"], plan_may_vary="planMayVary" in unit)
             continue
         # A teardown that has started needs another approval only if it has a new plan.
         if unit["result"] == Result.TEARING_DOWN:
@@ -112,7 +114,18 @@ def approval_steps(url: str, environment: str, units: Sequence[WaitingUnit], ori
         parts.append(f"These are the first {_MAX_DIGESTS} units. That run lists the next ones.")
     if any(unit.digest is None for unit in units):
         parts.append(f"To plan and approve the units that have no digest yet, {start} and leave `digests` empty.")
-    return "\n\n".join(parts)
+    return joined([*parts, varying_plan_note(units)])
+
+
+def varying_plan_note(units: Sequence[WaitingUnit]) -> str:
+    """Return the remedies for a plan that no digest can approve, or '' if no unit may have one."""
+    if not any(unit.plan_may_vary for unit in units):
+        return ""
+    return (
+        "**If every run prints a new digest,** remove the value that differs in each job, such as a session's name. "
+        "For Terraform, you can instead set `prepare: 'true'` and `files`, so that planned values are not compared. "
+        f"See {code(VARYING_PLANS)} in nyl's manual."
+    )
 
 
 def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:

@@ -433,3 +433,21 @@ def test_a_failed_policy_asks_for_a_waiver_unless_another_stop_comes_first(permi
 def test_the_reviewed_inputs_cover_a_varying_plan_unless_its_text_was_required(fresh, accepts_key, consents, applies):
     permission = Permission(Ceiling("reviewed", key="key", accepts_key=accepts_key), consents)
     assert (check_change(Planned("text", fresh), permission) is None) == applies
+
+
+@pytest.mark.parametrize(
+    ("permission", "may_vary"),
+    [
+        (below("old", _changes("replace")), True),
+        (approved(None, "old"), True),
+        (approved(shown(), "old"), True),
+        (approved(below("old", ()), "old"), True),
+        (below("old", _changes("update")), False),
+        (below(is_unplanned=True), False),
+        (shown(), False),
+        (WHEN_DESTRUCTIVE, False),
+    ],
+)
+def test_a_plan_may_vary_if_its_values_or_its_approved_digest_differ(permission, may_vary):
+    stop = check_change(Planned("", "new", None, _changes("replace")), permission)
+    assert ReviewDecision.of(stop).stop.plan_may_vary is may_vary
