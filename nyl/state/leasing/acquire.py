@@ -150,6 +150,7 @@ class _Acquisition:
     def __init__(self, access: StateAccess, request: RunRequest, wait: timedelta | None) -> None:
         self._access = access
         self._request = request
+        self._wait = wait
         self._until = access.clock.monotonic() + (wait.total_seconds() if wait else 0.0)
         self._runs: dict[str, RunRef] = {}
         self._refusals = 0
@@ -230,7 +231,7 @@ class _Acquisition:
             if self._access.clock.monotonic() >= self._until:
                 break
             self._report_wait(assessment)
-        raise lease_unavailable(tips, assessment)
+        raise lease_unavailable(tips, assessment, self._wait)
 
     def _pause(self, seconds: float) -> None:
         clock = self._access.clock

@@ -2,9 +2,11 @@
 
 import shlex
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
 
 from nyl._moved import renamed
+from nyl.core.clock import format_duration
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.manual import MOVE_OR_REWRITE
@@ -120,7 +122,7 @@ class LeaseUnavailable(NylError):
 
 
 @renamed(sighting="tips")
-def lease_unavailable(tips: RefTips, claim: LeaseAssessment) -> LeaseUnavailable:
+def lease_unavailable(tips: RefTips, claim: LeaseAssessment, waited: timedelta | None = None) -> LeaseUnavailable:
     """Return the error for an unavailable lease."""
     refs = tips.refs
     environment = refs.environment
@@ -129,12 +131,13 @@ def lease_unavailable(tips: RefTips, claim: LeaseAssessment) -> LeaseUnavailable
         raise ValueError("a free lease has no holder")
     who = f"run {holder.run} ({holder.operation}) by {holder.runner}"
     if claim.status is LeaseAvailability.HELD:
+        wait = f"; this run waited for {format_duration(waited)}" if waited else ""
         return LeaseUnavailable(
             tips,
             claim,
             holder,
             Code.LEASE_HELD,
-            f"{environment} is held by {who}, until {holder.deadline.iso_offset()}",
+            f"{environment} is held by {who}, until {holder.deadline.iso_offset()}{wait}",
             Sentence(
                 "wait for that run to finish, pass --wait-lease <duration>, or run `nyl lease break` if its runner "
                 "is gone: ",

@@ -104,7 +104,9 @@ def test_a_cancelled_runner_waits_no_longer(world: World, alice: Runner, bob: Ru
 @pytest.mark.slow
 def test_a_waiting_runner_gives_up_at_its_timeout(alice: Runner, bob: Runner) -> None:
     alice.take()
-    assert refusal(bob, timedelta(seconds=30)).diagnostic.code is Code.LEASE_HELD
+    problem = refusal(bob, timedelta(seconds=30)).diagnostic
+    assert problem.code is Code.LEASE_HELD
+    assert problem.message.endswith("this run waited for 30s")
     assert 29.9 < bob.clock.slept < 30.1
 
 
