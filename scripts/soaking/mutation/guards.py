@@ -59,6 +59,9 @@ GUARDS: dict[str, str] = {
     "rules/lost_resources": "",
     "commands/incidents": "",
     "commands/deployment_history": "",
+    # Forecasts
+    "planning/forecasts": "_forecast_warning",
+    "planning/producer_forecasts": "",
     # Readers of remote states
     "rules/readers": "",
     "rules/own_errors": "",
