@@ -1,18 +1,16 @@
 """Play a team's histories through the generated workflows. See tests/scenarios/team/README.md."""
 
 import argparse
-import multiprocessing
-import os
 import re
 import sys
-import tempfile
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from scripts.soaking import releases
-from scripts.soaking.options import positive, scratch_directory
+from scripts.soaking.options import positive
+from scripts.soaking.workers import play_all
 from tests.scenarios.team.histories import LENGTH, NAMED, Result, parse, play
 from tests.scenarios.team.oracle import Check
 
@@ -29,7 +27,7 @@ def main(arguments: Sequence[str]) -> int:
         parser.error(str(error))
     histories = [*options.histories, *options.seeds] or list(NAMED)
     results = []
-    for result in _play_all(histories, release, options.length, options.workers):
+    for result in play_all(partial(play, release=release, length=options.length), histories, options.workers):
         results.append(result)
         print(result.describe(trace=options.trace), flush=True)
         if options.texts:
@@ -38,24 +36,6 @@ def main(arguments: Sequence[str]) -> int:
             (options.texts / f"{name}.md").write_text("\n".join(result.log.transcript))
     _print_totals(results)
     return 0 if all(result.holds for result in results) else 1
-
-
-def _play_all(histories: Sequence[str | int], release: Path | None, length: int, workers: int) -> Iterator[Result]:
-    with scratch_directory() as directory:
-        # No warm nyl has started yet, so each forked worker gets its own.
-        pool = ProcessPoolExecutor(workers, multiprocessing.get_context("fork"))
-        try:
-            futures = [pool.submit(_play, Path(directory), history, release, length) for history in histories]
-            for future in as_completed(futures):
-                yield future.result()
-        finally:
-            pool.shutdown(cancel_futures=True)
-
-
-def _play(directory: Path, history: str | int, release: Path | None, length: int) -> Result:
-    # A worker runs no exit handlers, so its temporary files must be in the directory that is removed.
-    tempfile.tempdir = str(directory)
-    return play(directory / str(os.getpid()), history, release=release, length=length)
 
 
 def _print_totals(results: Sequence[Result]) -> None:

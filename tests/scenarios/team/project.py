@@ -1,23 +1,15 @@
 """The team's repository, and the directory that represents its cloud."""
 
 import json
-import os
 import re
-import shlex
-import shutil
-import tempfile
 from dataclasses import replace
 from pathlib import Path
 
 from tests.scenarios.team import changes
 from tests.scenarios.team.records import DRIFTED, ENVIRONMENTS, PATCH, Commit, Snapshot
-from tests.support import tools
-from tests.support.environment import GIT_CONFIGURATION, UNCOMPRESSED
-from tests.support.process.processes import checked
-from tests.support.process.warm import release_forks, warm_forks
-from tests.support.worlds.declarations import resource, shell
+from tests.scenarios.team.repository import Repository
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.sops import encrypt
-from tests.support.worlds.world import World
 
 PROMOTION_PATH = "release"
 
@@ -40,31 +32,21 @@ resource "terraform_data" "port" { input = data.terraform_remote_state.store.out
 """
 
 
-class Project:
-    """A project that is deployed to both environments. `release` is an installed nyl to use instead of this one.
-
-    The project contains its own path. It is therefore built once in each directory, and later restored from a copy.
-    """
+class Project(Repository):
+    """A project that is deployed to both environments."""
 
     def __init__(self, directory: Path, *, is_promoted: bool, release: Path | None = None) -> None:
+        super().__init__(directory, "promoted" if is_promoted else "reviewed", release)
         self.is_promoted = is_promoted
-        self.release = release
         self.following = ("dev",) if is_promoted else ENVIRONMENTS
         """The environments that a merge deploys."""
         self.commits: list[Commit] = []
         self.hotfixes: list[Commit] = []
 
-        original = directory / ("promoted" if is_promoted else "reviewed")
-        shutil.rmtree(directory / "world", ignore_errors=True)
-        if original.exists():
-            shutil.copytree(original, directory / "world", symlinks=True)
-        self.world = World(directory / "world")
-        self._cloud = self.world.tmp / "cloud"
-        _configure_machine(self.world)
-        if not original.exists():
+        if self.is_new:
             self._declare()
             self._deploy()
-            shutil.copytree(self.world.tmp, original, symlinks=True)
+            self.save()
         self.commits.append(self.read_commit(self.world.git("rev-parse", "main"), "Declare"))
 
     @property
@@ -96,14 +78,6 @@ class Project:
             git("revert", "--no-commit", last)
         return self.world.commit(subject, push=False)
 
-    def merge(self, head: str, message: str, *, squash: bool) -> str | None:
-        """Create a merge commit without moving `main`. Return None if there is a conflict."""
-        tree = self.world.git("merge-tree", "--write-tree", self.tip.sha, head, check=False)
-        if "CONFLICT" in tree:
-            return None
-        second_parent = () if squash else ("-p", head)
-        return self.world.git("commit-tree", tree, "-p", self.tip.sha, *second_parent, "-m", message)
-
     def push(self, sha: str, subject: str) -> None:
         self.world.git("push", "origin", f"{sha}:refs/heads/main")
         self.commits.append(self.read_commit(sha, subject))
@@ -117,7 +91,7 @@ class Project:
         return self.hotfixes[-1]
 
     def snapshot(self, environment: str) -> Snapshot:
-        cloud = self._cloud / environment
+        cloud = self.cloud / environment
         files = (cloud / "app", cloud / PATCH, cloud / "database/role")
         values = {file.name: file.read_text().strip() for file in files if file.exists()}
         ids = {}
@@ -133,7 +107,7 @@ class Project:
         return Snapshot(values, ids, (cloud / "token").read_text().strip())
 
     def change_manually(self, environment: str) -> None:
-        state = self._cloud / environment / "store.tfstate"
+        state = self.cloud / environment / "store.tfstate"
         state.write_text(re.sub(r'"label\d+"', f'"{DRIFTED}"', state.read_text()))
 
     def _declare(self) -> None:
@@ -157,41 +131,16 @@ class Project:
 
         changes.declare_root(world, "roles", dependsOn=["store"])
         world.write("roles/roles.tf", _ROLES)
-        arguments = [str(self._cloud), changes.ENVIRONMENT]
+        arguments = [str(self.cloud), changes.ENVIRONMENT]
         files = ["app/*", "scripts/*"]
         env = {"secrets": {"TOKEN": "token"}}
         world.unit("app", script=_APP, arguments=arguments, files=files, env=env, idempotent=True, dependsOn=["store"])
 
     def _deploy(self) -> None:
-        self._nyl("init", "--github", "--action", "acme/nyl@" + "a" * 40)
-        self.world.git("config", "uploadpack.allowAnySHA1InWant", "true", cwd=self.world.origin)
-        self.world.commit("Declare")
+        self.push_with_workflows()
         for environment in ENVIRONMENTS:
-            (self._cloud / environment).mkdir(parents=True)
-            self._nyl("state", "init", "-e", environment)
+            (self.cloud / environment).mkdir(parents=True)
+            self.nyl("state", "init", "-e", environment)
             if environment not in self.following:
-                self._nyl("promote", PROMOTION_PATH)
-            self._nyl("reconcile", "-e", environment)
-
-    def _nyl(self, *arguments: str) -> None:
-        forks = release_forks(self.release) if self.release else warm_forks()
-        checked(forks.wait(forks.start(arguments, cwd=self.world.root, environ=self.world.environ)), [0])
-
-
-def _configure_machine(world: World) -> None:
-    world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), str(tools.tool("sops").parent), os.defpath])
-    world.environ["SOPS_AGE_KEY_FILE"] = str(world.tmp / "age.key")
-    world.environ["TMPDIR"] = tempfile.gettempdir()
-    world.environ["no_proxy"] = "127.0.0.1"  # Each API request would search all variables for a proxy.
-    Path(world.environ["GIT_CONFIG_GLOBAL"]).write_text(GIT_CONFIGURATION + UNCOMPRESSED)
-    world.environ |= changes.TOFU_SETTINGS
-
-    # Every command hashes its providers' packages, so these contain only a script that starts the real program.
-    mirror = world.tmp / "providers"
-    for program in tools.providers().glob("*/hashicorp/*/*/*/terraform-provider-*"):
-        script = mirror / program.relative_to(tools.providers())
-        script.parent.mkdir(parents=True, exist_ok=True)
-        script.write_text(shell(f"exec {shlex.quote(str(program))}\n"))
-        script.chmod(0o755)
-    configuration = f'provider_installation {{\n  filesystem_mirror {{\n    path = "{mirror}"\n  }}\n}}\n'
-    Path(world.environ["HOME"], ".terraformrc").write_text(configuration)
+                self.nyl("promote", PROMOTION_PATH)
+            self.nyl("reconcile", "-e", environment)

@@ -1,22 +1,18 @@
 """Run the generated workflows one job at a time, and tell the oracle what each job did."""
 
-import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum, auto
 from functools import partial
-from pathlib import Path
 
 from tests.scenarios.team import texts
 from tests.scenarios.team.oracle import Oracle
 from tests.scenarios.team.project import Project
 from tests.scenarios.team.records import ENVIRONMENTS, Commit, Deployment, Snapshot
 from tests.support.actions.events import Event
-from tests.support.actions.runner import ACTION, ActionsRunner
 from tests.support.actions.steps import StepsRun
-from tests.support.actions.workflows import WorkflowRun, artifact_actions
+from tests.support.actions.workflows import WorkflowRun
 from tests.support.servers.github_server import TOKEN, GitHubServer
-from tests.support.worlds.repositories import new_repository
 
 
 class State(StrEnum):
@@ -135,7 +131,8 @@ class Runs:
     def _run_jobs(self, run: Run) -> list[StepsRun]:
         directory = self._project.world.root / ".github/workflows"
         contexts = {"github": run.event.context("https://github.com", self._api.address)}
-        workflow = WorkflowRun(directory, partial(self._runner, run), contexts, TOKEN, start=partial(self._job, run))
+        runner = partial(self._project.runner, run.event, self._api, run.attempt)
+        workflow = WorkflowRun(directory, runner, contexts, TOKEN, start=partial(self._job, run))
         if run.event.name == "workflow_dispatch":
             return list(workflow.dispatch(run.workflow, run.form))
         return list(workflow.trigger(run.workflow, run.event.name, "main"))
@@ -253,27 +250,6 @@ class Runs:
         if run.state is State.WAITING:
             environments.discard("prod")
         return environments
-
-    def _runner(self, run: Run) -> ActionsRunner:
-        """Return a new machine with a shallow checkout, as actions/checkout makes it."""
-        world = self._project.world
-        machine = Path(tempfile.mkdtemp(dir=world.tmp))
-        checkout = machine / "shop"
-        new_repository(checkout, origin=world.origin.as_uri())
-        tracking = run.event.ref.replace("heads", "origin").replace("refs", "refs/remotes")
-        world.git("fetch", "--depth=1", "origin", f"{run.event.sha}:{tracking}", cwd=checkout)
-        world.git("checkout", "--detach" if run.workflow == "nyl-plan" else "-Bmain", run.event.sha, cwd=checkout)
-        return ActionsRunner(
-            machine,
-            checkout,
-            world.environ,
-            run.event,
-            actions={"acme/nyl": self._project.release or ACTION},
-            stand_ins=artifact_actions(world.tmp / f"artifacts-{run.event.run_id}"),
-            variables={"GITHUB_API_URL": self._api.address, "GITHUB_RUN_ATTEMPT": str(run.attempt)},
-            is_warm=True,
-            release=self._project.release,
-        )
 
 
 def _summary(job: StepsRun) -> str:

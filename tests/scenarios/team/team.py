@@ -61,7 +61,7 @@ class Team:
             return
         pull.state = "closed"
         subject = self._subjects[pull.head_sha]
-        sha = self.project.merge(pull.head_sha, f"{subject} (#{pull.number})", squash=True)
+        sha = self.project.merge(self.project.tip.sha, pull.head_sha, f"{subject} (#{pull.number})", squash=True)
         if sha is None:
             return
         pull.merge_sha = sha
@@ -231,7 +231,7 @@ class Team:
         return sha
 
     def _plan(self, pull: Pull) -> None:
-        sha = self.project.merge(pull.head_sha, "Merge", squash=False)
+        sha = self.project.merge(self.project.tip.sha, pull.head_sha, "Merge", squash=False)
         if sha is None:
             return
         self.project.world.git("push", "origin", f"+{sha}:refs/pull/{pull.number}/merge")
