@@ -16,6 +16,8 @@ from tests.support.process.processes import Invocation
 
 SECONDS = 180.0
 KILLED = -signal.SIGKILL
+CRASH = "Traceback (most recent call last)"
+"""The output that fails any call."""
 
 
 @dataclass(frozen=True)
@@ -178,7 +180,7 @@ class Forks:
         result = call.ended()
         call.stdout.unlink()
         call.stderr.unlink(missing_ok=True)
-        assert "Traceback (most recent call last)" not in result.stdout + result.stderr, result
+        assert CRASH not in result.stdout + result.stderr, result
         return result
 
     def looked_at(self, call: Call) -> int | None:

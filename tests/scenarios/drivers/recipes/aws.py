@@ -6,7 +6,7 @@ from typing import Any
 import boto3
 
 from tests.scenarios.drivers.recipes.recipe import Recipe
-from tests.scenarios.drivers.recipes.servers import moto
+from tests.scenarios.drivers.recipes.servers import PASSWORD, READ_ONLY_PASSWORD, moto
 from tests.scenarios.drivers.recipes.sites import write_site
 from tests.support.environment import TOOLS
 from tests.support.servers.s3 import CREDENTIALS
@@ -25,6 +25,9 @@ for (let version = 1; version <= %d; version++) {
 
 
 class Aws(Recipe):
+    secrets = {"AWS_SECRET_ACCESS_KEY": PASSWORD}
+    read_only_secrets = {"AWS_SECRET_ACCESS_KEY": READ_ONLY_PASSWORD}
+
     def start(self) -> None:
         self.url = self.enter_context(moto(self.world.tmp))
         self.world.environ |= CREDENTIALS

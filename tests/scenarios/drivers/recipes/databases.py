@@ -46,11 +46,13 @@ def upgrade():
 
 
 class Migration(Recipe):
+    secrets = {"NYL_SECRET_DB_PASSWORD": PASSWORD}
+
     def start(self) -> None:
         self.host = self.enter_context(postgresql())
         self.values = {"databaseHost": self.host}
         self.variables = {"PGHOST": self.host, "PGPASSWORD": PASSWORD}
-        self.world.environ["NYL_SECRET_DB_PASSWORD"] = PASSWORD
+        self.world.environ |= self.secrets
 
     def live(self) -> str:
         return self.run("python", "-c", QUERY, COLUMNS)

@@ -31,6 +31,12 @@ class Recipe(ExitStack, ABC):
     """The Environment's values."""
     variables: dict[str, str] = {}
     """The variables that a user exports to run the tool without nyl."""
+    secrets: dict[str, str] = {}
+    """The GitHub environment's secrets."""
+    read_only_secrets: dict[str, str] = {}
+    """The repository secrets that replace them in plans and drift checks."""
+    env: dict[str, Any] = {}
+    """The additions to the unit's `env` that pass the secrets to the tool."""
 
     def __init__(self, world: World) -> None:
         super().__init__()
@@ -53,6 +59,10 @@ class Recipe(ExitStack, ABC):
     @abstractmethod
     def drift(self) -> None:
         """Change the destination without nyl."""
+
+    def cause_failure(self) -> None:
+        """Make the next plan and deployment fail."""
+        self.close()
 
     def deploy_natively(self, version: int) -> object:
         """Run the unit's command in the working tree, and return the destination's contents."""

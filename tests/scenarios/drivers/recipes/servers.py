@@ -14,7 +14,10 @@ from tests.support.environment import TOOLS
 from tests.support.servers.kube_api import reserved_port, running
 from tests.support.tools import missing, tool
 
-PASSWORD = "correct-horse-battery"
+MARK = "cnry7q"
+"""Identifies a credential. Its length is a multiple of three, so it has a fixed Base64 form at a value's start."""
+PASSWORD = f"{MARK}-correct-horse"
+READ_ONLY_PASSWORD = f"{MARK}-read-only"
 
 _HINT = "run `scripts/tools --system`"
 # PostgreSQL rejects root, and rsync would switch to a user who cannot write the test's files.
@@ -43,12 +46,18 @@ def postgresql() -> Iterator[str]:
 
 
 @contextmanager
-def rsync_daemon(root: Path) -> Iterator[str]:
+def rsync_daemon(root: Path, password: str) -> Iterator[str]:
     configuration = root.with_name("rsyncd.conf")
-    configuration.write_text(f"[www]\npath = {root}\nread only = no\nuse chroot = no\n")
+    settings = f"[www]\npath = {root}\nread only = no\nuse chroot = no\n"
+    if password:
+        users = root.with_name("rsyncd.secrets")
+        users.write_text(f"deploy:{password}\n")
+        users.chmod(0o600)
+        settings += f"auth users = deploy\nsecrets file = {users}\n"
+    configuration.write_text(settings)
     options = ["--daemon", "--no-detach", "--address=127.0.0.1", f"--config={configuration}", "--port"]
     with _listening([*_UNPRIVILEGED, tool("rsync", _HINT), *options], root.with_name("rsyncd.log")) as address:
-        yield f"rsync://{address}/www"
+        yield f"rsync://deploy@{address}/www"
 
 
 @contextmanager

@@ -5,7 +5,7 @@ import shutil
 import yaml
 
 from tests.scenarios.drivers.recipes.recipe import Recipe
-from tests.scenarios.drivers.recipes.servers import rsync_daemon
+from tests.scenarios.drivers.recipes.servers import MARK, PASSWORD, READ_ONLY_PASSWORD, rsync_daemon, web_server
 from tests.support.servers.kube_api import reserved_port
 from tests.support.worlds.world import World
 
@@ -15,6 +15,25 @@ PLAYBOOK = """
   tasks:
     - template: {src: index.html.j2, dest: '{{ root }}/index.html'}
       diff: true
+"""
+SETTINGS_TASK = """
+    - name: Write the settings
+      template: {src: app.env.j2, dest: '{{ root }}/app.env'}
+"""
+SETTINGS = """
+WORKERS=%s
+API_KEY={{ api_key }}
+DB_PASSWORD={{ lookup('env', 'DB_PASSWORD') }}
+"""
+LOGIN_TEST = """
+import os, pytest
+from urllib.request import Request, urlopen
+@pytest.fixture
+def headers():
+    return {"Cookie": urlopen(os.environ["URL"] + "/login").read(), "Authorization": "Bearer " + os.environ["TOKEN"]}
+def test_home_page(headers):
+    page = urlopen(Request(os.environ["URL"], headers=headers)).read()
+    assert page == b"release%d"
 """
 SMOKE_TEST = """
 import os
@@ -45,10 +64,11 @@ class Site(Recipe):
 
 class Rsync(Site):
     name = "rsync"
+    password = ""
 
     def start(self) -> None:
         super().start()
-        url = self.enter_context(rsync_daemon(self.root))
+        url = self.enter_context(rsync_daemon(self.root, self.password))
         self.values = {"destination": url}
         self.variables = {"DESTINATION": url}
 
@@ -78,3 +98,54 @@ class Ansible(Site):
 
     def write(self, version: int) -> None:
         self.world.write("ansible/index.html.j2", f"release{version}\n")
+
+
+class RsyncWithPassword(Rsync):
+    password = PASSWORD
+    secrets = {"NYL_SECRET_PASSWORD": PASSWORD}
+    env = {"secrets": {"RSYNC_PASSWORD": "password"}}
+
+
+class AnsibleWithVault(Ansible):
+    """Also writes a file with a Vault value, and a password that plans do not receive."""
+
+    secrets = {"NYL_SECRET_PASSWORD": PASSWORD, "NYL_SECRET_VAULT": f"{MARK}-vault-password"}
+    read_only_secrets = {"NYL_SECRET_PASSWORD": READ_ONLY_PASSWORD}
+    env = {"secrets": {"DB_PASSWORD": "password", "VAULT_PASSWORD": "vault"}}
+    variables = {"VAULT_PASSWORD": secrets["NYL_SECRET_VAULT"]}
+
+    def start(self) -> None:
+        super().start()
+        self.world.write("ansible/site.yml", PLAYBOOK + SETTINGS_TASK)
+        self.world.write("ansible/ansible.cfg", "[defaults]\nvault_password_file = vault.sh\n")
+        self.world.write("ansible/vault.sh", '#!/bin/sh\necho "$VAULT_PASSWORD"\n', 0o755)
+        self.world.write("ansible/group_vars/all.yml", f"api_key: {MARK}-vault-value\n")
+        self.run("ansible-vault", "encrypt", "group_vars/all.yml")
+
+    def write(self, version: int) -> None:
+        super().write(version)
+        self.world.write("ansible/app.env.j2", SETTINGS % version)
+
+    def cause_failure(self) -> None:
+        self.world.write("ansible/app.env.j2", SETTINGS % "{{ undefined_variable }}")
+
+
+class SmokeTestWithLogin(Site):
+    """Its fixture has a declared JWT, and a session cookie that only the server knows."""
+
+    name = "smoke"
+    secrets = {"NYL_SECRET_TOKEN": f"header.{'claims' * 40}.{MARK}-signature"}
+    env = {"secrets": {"TOKEN": "token"}}
+
+    def start(self) -> None:
+        super().start()
+        del self.spec["dependsOn"]
+        (self.root / "login").write_text(f"{MARK}-session")
+        self.values = {"url": self.enter_context(web_server(self.root))}
+
+    def write(self, version: int) -> None:
+        (self.root / "index.html").write_text(f"release{version}")
+        self.world.write("smoke/test_site.py", LOGIN_TEST % version)
+
+    def cause_failure(self) -> None:
+        self.drift()
