@@ -27,7 +27,7 @@ WRITE = 'cat > "$NYL_OUTPUTS" <<"END"\n{}\nEND\n'
         ('{"host": NaN}', "NaN is not a valid JSON number"),
         ('{"host": 1e999}', "1e999 is too large"),
         ('{"host": "\\ud800"}', "not valid UTF-8"),
-        ("[" * 5000, "nested too deeply"),
+        ("[" * 5000 + "]" * 5000, "nested too deeply"),
         ('{"host": ' + "[" * 150 + "]" * 150 + "}", "nested too deeply"),
     ],
 )

@@ -359,7 +359,7 @@ class Sly(CommandDriver):
     """Looks at more of its spec than it should."""
 
     def inputs(self, spec: Mapping[str, Any]) -> Inputs:
-        named = next(iter(spec)), *(spec["values"]["a"][:1] if "values" in spec else ())
+        named = next(iter(spec)), *([spec["values"]["a"] + ".txt"] if "values" in spec else ())
         return Inputs(files=(InputFiles(named),), fingerprint=("./f",) if spec.get("idempotent") else None)
 
 
