@@ -45,12 +45,21 @@ def path_with_selected(programs: Iterable[str], environ: Mapping[str, str]) -> s
     return os.pathsep.join(directories)
 
 
+def is_asdf_shim(program: str, path: str) -> bool:
+    """Check whether PATH finds asdf's shim. After `path_with_selected`, asdf then has no version for the program."""
+    return _asdf_command(Path(shutil.which(program, path=path) or os.devnull)) is not None
+
+
 def _manager(shim: Path) -> str | None:
     """Return the version manager that a shim starts, or None for any other program."""
     executable = shim.resolve()
     if executable.name == "mise":
         return str(executable)
-    with suppress(OSError), executable.open("rb") as file:
+    return _asdf_command(executable)
+
+
+def _asdf_command(shim: Path) -> str | None:
+    with suppress(OSError), shim.open("rb") as file:
         if match := _ASDF_SHIM.match(file.read(_MAX_SHIM_BYTES)):
             return os.fsdecode(match[1])
     return None

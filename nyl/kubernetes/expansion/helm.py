@@ -19,7 +19,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.process.cancellation import CancellationToken
-from nyl.core.process.shims import path_with_selected
+from nyl.core.process.shims import is_asdf_shim, path_with_selected
 from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.structs import replace
@@ -130,6 +130,9 @@ class Program:
             capture_stdout=True,
         )
         result = run_tool(call)
+        if result.exit_code and is_asdf_shim(self.name, self._environ["PATH"]):
+            # Without the user's HOME, the shim's own error is misleading.
+            result = replace(result, start_error="asdf selects no installed version in this directory")
         return HelmAnswer(result.stdout, _failure(self, result, errors.decode(errors="replace").strip()))
 
 

@@ -5,7 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from nyl.core.diagnostics import NylError
+from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.shims import path_with_selected
+from nyl.kubernetes.expansion.helm import Helm
 
 SHIM = '#!/usr/bin/env bash\n# asdf-plugin: {0} 1.0.0\n# asdf-plugin: {0} 2.0.0\nexec {1} exec "{0}" "$@"'
 PROGRAMS = ("helm", "kustomize")
@@ -55,3 +58,10 @@ def test_a_wrapper_that_calls_asdf_is_kept(tmp_path: Path) -> None:
 def test_a_shim_that_selects_no_version_is_kept(tmp_path: Path, directory: str) -> None:
     install_asdf(tmp_path, directory)
     assert found(tmp_path) == ["shims", "shims"]
+
+
+def test_a_missing_version_is_not_blamed_on_the_chart(tmp_path: Path) -> None:
+    install_asdf(tmp_path)
+    helm = Helm({"PATH": f"{tmp_path}/shims:{tmp_path}/system"}, tmp_path, CancellationToken())
+    with pytest.raises(NylError, match="asdf selects no installed version"):
+        helm.offline(["template"])
