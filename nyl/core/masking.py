@@ -40,7 +40,7 @@ _PUBLIC_MEMBERS = re.compile(r'"(?:type|project_id|client_email|universe_domain)
 """The fields of a Google Cloud key file that also appear in ordinary plans."""
 _PUBLIC_LINE = re.compile(rf"{_ARMOUR.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
 """The lines of a PEM, YAML or kubeconfig file that also appear in ordinary plans."""
-_SETTING = re.compile(r"(- )?[a-z][A-Za-z_]{0,19}: (true|false|\d\d?)|apiVersion: v1|kind: Config")
+_SETTING = re.compile(r'(- )?"?[a-z][A-Za-z_]{0,19}"?: (true|false|\d\d?)|apiVersion: v1|kind: Config')
 """A line that secret and public files share. A key with digits or hyphens could itself be a password."""
 _LONG_TOKEN = re.compile(r"""(?<![^\s"])[\w.-]{100,}(?![^\s"])""")
 """A word such as a JWT. It has no `/`, because a secret resource ID can end like a public one."""

@@ -67,6 +67,11 @@ def test_every_display_shows_settings_and_hides_a_tokens_end(masker):
     assert masker(SECRET_FILE, TOKEN).mask(PRINTED) == DISPLAYED
 
 
+def test_a_setting_from_yamlencode_stays_readable():
+    masker = of_unit('"replicas": 1\n"token": "correct-horse"\n')
+    assert masker.mask('"replicas": 10\n"token": "correct-horse"') == '"replicas": 10\n***'
+
+
 def test_the_runner_masks_a_tokens_end_but_no_setting():
     masked = {command.removeprefix("::add-mask::") for command in mask_commands([SECRET_FILE, TOKEN], ())}
     assert masked == {"token: correct-horse", TOKEN, TOKEN[-32:]}
