@@ -117,7 +117,7 @@ class AnsibleWithVault(Ansible):
     def start(self) -> None:
         super().start()
         self.world.write("ansible/site.yml", PLAYBOOK + SETTINGS_TASK)
-        self.world.write("ansible/ansible.cfg", "[defaults]\nvault_password_file = vault.sh\n")
+        self.world.write("ansible/ansible.cfg", "[defaults]\nvault_password_file = vault.sh\n[diff]\nalways = true\n")
         self.world.write("ansible/vault.sh", '#!/bin/sh\necho "$VAULT_PASSWORD"\n', 0o755)
         self.world.write("ansible/group_vars/all.yml", f"api_key: {MARK}-vault-value\n")
         self.run("ansible-vault", "encrypt", "group_vars/all.yml")
