@@ -68,8 +68,7 @@ def row_notes(
         notes.append(reason_text(unit))
     elif unit.detail:
         notes.append(pointer_to(unit.detail, diagnostics) or detail_text(unit))
-    if unit.forecast is not None:
-        notes.append(removal_text(unit.forecast))
+    notes.append(removal_text(unit))
 
     # On a terminal, a plan or a result lists only what the run does.
     if unit.nyl_version and (medium is not Medium.TERMINAL or isinstance(unit.verdict, UnitState)):

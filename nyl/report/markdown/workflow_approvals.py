@@ -123,8 +123,8 @@ def varying_plan_note(units: Sequence[WaitingUnit]) -> str:
         return ""
     return (
         "**If every run prints a new digest,** remove the value that differs in each job, such as a session's name. "
-        "For Terraform, you can instead set `prepare: 'true'` and `files`, so that planned values are not compared. "
-        f"See {code(VARYING_PLANS)} in nyl's manual."
+        "For Terraform, you can instead set `prepare: 'true'` and `files: ['MODULE/**']`, so that planned values "
+        f"are not compared. See {code(VARYING_PLANS)} in nyl's manual."
     )
 
 

@@ -97,16 +97,17 @@ def test_a_waiting_unit_may_run_only_if_that_depends_on_its_producers(fields: di
 SCALE_DOWN = OutputRemoval(UnitAddress("db"), stops_readers=False, loss=OutputLoss("ips", is_whole=False))
 REMOVAL = OutputRemoval(UnitAddress("db"), stops_readers=True, loss=OutputLoss("host", is_whole=True))
 FALLBACK = "may apply a `try()` or `lookup()` fallback"
-WAITS = "with a saved plan, changes not shown here wait for approval"
+WAITS = "with a saved plan, changes to resources not shown here wait for approval"
+FOLLOWS = f"updates follow, and {FALLBACK}; with a saved plan, an unseen deletion waits"
 
 
 @pytest.mark.parametrize(
     ("removals", "provisional", "note"),
     [
-        ((SCALE_DOWN,), {}, f"`db` removes a key from output `ips`: this does not stop updates, which {FALLBACK}"),
+        ((SCALE_DOWN,), {}, f"`db` removes a key from output `ips`: {FOLLOWS}"),
         ((REMOVAL, SCALE_DOWN, REMOVAL), {}, f"; `db` removes output `host`: {WAITS}"),
         ((REMOVAL,), {"/image": "digest"}, f"{WAITS}, unless an assumed value changes"),
-        ((REMOVAL,), {"/image": None}, f"this does not stop updates, which {FALLBACK}"),
+        ((REMOVAL,), {"/image": None}, FOLLOWS),
         ((OutputRemoval(UnitAddress("db", "shared"), stops_readers=True),), {}, f"the removal, so they {FALLBACK}"),
     ],
 )
@@ -115,6 +116,12 @@ def test_a_readers_row_names_a_removal_and_says_whether_it_waits(removals, provi
     reader = unit("b", Action.BLOCKED, may_run=True, wait=ProducerWait(("db",)), forecast=forecast)
     assert f"{note} |" in comment(reader)
     assert row_notes(reader, Medium.TERMINAL).endswith(note)
+
+
+def test_a_waiting_readers_own_changes_may_apply_a_fallback() -> None:
+    resources = (ResourceChange("a.b", ResourceAction.UPDATE),)
+    reader = unit("b", Action.BLOCKED, may_run=True, forecast=ForecastBasis(removals=(REMOVAL,)), resources=resources)
+    assert f"{WAITS}; the changes shown {FALLBACK}" in comment(reader)
 
 
 def test_a_blocked_unit_shows_its_own_changed_values() -> None:

@@ -250,7 +250,7 @@ def test_a_reader_follows_a_scale_down_in_the_same_run(world, change):
         write_root(world, DB, extra=fleet("a", "b")).commit()
 
     plan = world.nyl("plan", *arguments, exits=2).stdout
-    assert "`db` removes a key from output `ips`: this does not stop updates" in plan
+    assert "`db` removes a key from output `ips`: updates follow" in plan
     assert executed(world, *reviewed(world, *arguments)) == {DB, APP}
     assert "ip-c" not in state_path(world, APP).read_text()
 

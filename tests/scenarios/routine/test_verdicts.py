@@ -17,7 +17,7 @@ DELETE = Change("delete", destroys=frozenset({"disk.main"}))
 DELETION = "> - `store` in `dev`, `prod`: `disk.main` will be destroyed"
 REPLACEMENT = "> - `prod/store`: `disk.main` must be replaced"
 WAITS = "warning NYL-APPROVAL-MISSING (store)"
-WILL_WAIT = "| `store` | OpenTofu | **run later** | | changes not shown here wait for approval |"
+WILL_WAIT = "| `store` | OpenTofu | **run later** | | changes to resources not shown here wait for approval |"
 
 OUTDATED = "not deployed: disk.main"
 UNANNOUNCED = "the pull request did not announce the stop"
