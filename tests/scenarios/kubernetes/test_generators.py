@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubernetes.chart_projects import declare_publication, declare_release
+from tests.support.kubernetes.chart_projects import declare_publication, declare_release, document
 from tests.support.tools import tool
 from tests.support.worlds.trees import TreeWorld
 
@@ -58,14 +58,17 @@ def assert_shows_only_the_edits(markdown: str) -> None:
     assert not re.search("destruction|removed|Other changed files", markdown)
 
 
-def test_a_plan_has_one_update_per_generator_and_deploys_with_no_destroy(world: TreeWorld) -> None:
+def test_a_plan_has_one_update_per_generator_and_is_not_destructive(world: TreeWorld) -> None:
+    spec = {"target": "prod", "approval": {"mode": "manual", "when": "destructive"}}
+    world.write("units/kubernetes.yaml", document("units.gitops.nyl/v1", "KubernetesPublication", "kubernetes", **spec))
+    world.commit()
     comment = world.tmp / "comment.md"
 
     plan = world.nyl("plan", "-e", "prod", "-o", "json", "--report", f"markdown:{comment}")
 
     assert [change["action"] for change in plan.unit("kubernetes", "prod")["resources"]] == ["update"] * 3
     assert_shows_only_the_edits(comment.read_text())
-    assert world.reconcile("-e", "prod", "--no-destroy").verdicts("prod") == {"kubernetes": "executed"}
+    assert world.reconcile("-e", "prod").verdicts("prod") == {"kubernetes": "executed"}
 
 
 def test_diff_tree_prints_renames_that_git_applies(world: TreeWorld) -> None:
