@@ -98,7 +98,7 @@ SCALE_DOWN = OutputRemoval(UnitAddress("db"), stops_readers=False, loss=OutputLo
 REMOVAL = OutputRemoval(UnitAddress("db"), stops_readers=True, loss=OutputLoss("host", is_whole=True))
 FALLBACK = "may apply a `try()` or `lookup()` fallback"
 WAITS = "with a saved plan, changes to resources not shown here wait for approval"
-FOLLOWS = f"updates follow, and {FALLBACK}; with a saved plan, an unseen deletion waits"
+FOLLOWS = f"updates follow, and {FALLBACK}; with a saved plan, an unseen destruction waits"
 
 
 @pytest.mark.parametrize(
