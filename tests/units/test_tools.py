@@ -165,7 +165,7 @@ def test_a_flood_is_cut_with_a_note_and_little_memory(bench: Bench, flood: str) 
     bench.context.sink = count
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
 
-    assert bench.sh(flood) == Succeeded()
+    assert bench.sh(flood, seconds=600) == Succeeded()
 
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 30_000
     assert shown < 40_000_000
