@@ -26,4 +26,4 @@ def releases(tmp_path_factory: pytest.TempPathFactory) -> NamedCommits:
         "follows-main: follows-old": declaring(revision="main"),
         "removes-dev: v3": {"environments/dev.yaml": None},
     }
-    return commits.add(changes).add_snapshot("v2")
+    return commits.add(changes).add_snapshot("v1").add_snapshot("v2")

@@ -165,6 +165,12 @@ def test_a_declared_source_is_not_undone_by_an_older_declaration(releases, tmp_p
     assert objection(job.start(releases, tmp_path)) == expected
 
 
+@pytest.mark.parametrize("clone", [None, FULL, ("--depth=4",)], ids=["no remote", "full", "shallow"])
+def test_an_outdated_pin_does_not_replace_a_snapshot_of_the_newer_pin(releases, tmp_path, clone):
+    job = Job("pins-v2", "v1-snapshot", {"main": "pins-v1"}, clone=clone, revision="main", pin="v2")
+    assert objection(job.start(releases, tmp_path)) == OUTDATED_FIELD
+
+
 def test_an_outdated_revision_does_not_select_an_older_branch(releases, tmp_path):
     job = Job("follows-old", "v2", {"main": "follows-main", "old": "v1"}, revision="old")
     checkout = job.start(releases, tmp_path)
