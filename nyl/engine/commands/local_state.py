@@ -235,8 +235,11 @@ def _run_each(lines: Sequence[str | CommandLine]) -> str:
 
 def _unimported_warning(environment: str, work: _Import, steps: Sequence[str]) -> Diagnostic:
     keeping = work.keeping_commands
-    updates = [f"`{step}`" for step in steps]
-    fix = _in_order(updates, work.revert_step, keeping or [command("reconcile", environment)])
+    first: list[str | CommandLine] = [f"`{step}`" for step in steps]
+    # `nyl promote` waits for the import, and a reconcile would deploy the release that is still promoted.
+    if work.revert_step and work.source.promotion_path:
+        first.append(command("recover", environment))
+    fix = _in_order(first, work.revert_step, keeping or [command("reconcile", environment)])
     if keeping:
         fix = Sentence(
             "to keep the version that you deployed with --source, ",

@@ -170,6 +170,15 @@ def test_an_outdated_clone_deploys_a_fix_once_it_has_the_missing_commit(shop):
     assert shop.after_next_merge() == ("v1", "large")
 
 
+def test_the_printed_steps_keep_uncommitted_changes(shop):
+    shop.web("v2").release()
+    shop.paste(FORCE)
+    shop.enlarge()
+    shop.publish()
+    assert "large" in (shop.laptop / "stacks/a/main.tf").read_text()
+    assert shop.after_next_merge() == ("v1", "small")
+
+
 def test_recover_names_its_unit_after_a_partial_rollback(shop):
     shop.web("v2").add_orders().release()
     shop.paste(FORCE + PUBLISH + "git pull\nnyl reconcile -e prod --source v1 --no-destroy --unit web")
@@ -283,4 +292,18 @@ def test_a_promoted_environment_rolls_back(tmp_path, is_outdated):
     shop.publish()
     promoted = shop.paste(PROMOTE)
     assert (promoted.code, "NYL-ENVIRONMENT-PAUSED" in promoted.codes) == (0, False)
+    assert shop.after_next_merge() == ("v1", "small")
+
+
+def test_a_promoted_environment_keeps_a_rollback_that_a_plain_run_followed(tmp_path):
+    shop = Shop(tmp_path, is_promoted=True)
+    shop.web("v2").release()
+    with shop.outage():
+        shop.paste(FORCE + FORCE.replace("--source v1", ""))
+    imports, retries = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
+    update, reconcile = imports.split("promote a fix")
+    shop.follow(update)
+    assert shop.paste(PROMOTE.splitlines()[0]).code == 0
+    shop.follow(reconcile)
+    assert shop.follow(retries).code == 0
     assert shop.after_next_merge() == ("v1", "small")
