@@ -26,10 +26,10 @@ from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.dependents import ledger_needs
 from nyl.engine.rules.attempts import for_teardown, may_exist
+from nyl.engine.rules.claims import move_steps
 from nyl.engine.rules.declarations import RecordedKinds, follows_source, policy_of
 from nyl.engine.rules.execution_key import keyed_spec
 from nyl.engine.rules.ledger import Ledger, LookAlike, NamesInHistory
-from nyl.engine.rules.next_steps import move_steps
 from nyl.engine.rules.teardown import needed_producers
 from nyl.engine.rules.twins import are_separate, has_same_teardown, have_claims, reads_own_name, result_of
 from nyl.project.units import SCRIPT_KIND, DeletionPolicy, RenderedUnit, UnitAddress, moved_from

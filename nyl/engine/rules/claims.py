@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
-from nyl.core.sentences import CommandLine, Sentence, command
+from nyl.core.sentences import REASON, Clauses, CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.attempts import last_success, may_exist
@@ -441,11 +441,33 @@ def _rename(old: Claimant, new: Claimant) -> str:
     if old.environment == new.environment:
         return f"if {old.name} was renamed, add `movedFrom: {old.name}` to the spec of {new.name}; "
     if old.name == new.name:
-        from nyl.engine.rules.next_steps import move_steps  # It loads the report model, which the hook avoids.
-
         steps = move_steps(old.name, old.environment, new.environment)
         return Sentence(f"if {old.name} is moving to {new.environment}, ", steps, "; ")
     return ""
+
+
+def move_steps(unit: str, old: str, new: str) -> str:
+    """Return the steps that move a deployed unit from the environment `old` to `new`.
+
+    The state can only move after the merge. Until then, the holds stop `old` from tearing the unit down and `new` from
+    planning it, so the pull request's check passes.
+    """
+    hold_old = command("hold", old, unit=unit, reason=REASON)
+    hold_new = command("hold", new, unit=unit, reason=REASON)
+    move = command("state move", new, from_environment=old, unit=unit)
+    resume = command("resume", new, unit=unit)
+    steps = Clauses(
+        Sentence(
+            f"(1) if {new} is new, add it to any `github.stages`, merge it without units and run ",
+            command("state init", new),
+        ),
+        Sentence("(2) run ", hold_old, " and ", hold_new),
+        f"(3) merge the new selectors, keeping the Environment {old} and any backend key or resource name; "
+        "new references may need `nyl update github`",
+        Sentence("(4) run ", move),
+        Sentence("(5) run ", resume, ", then ", command("reconcile", new)),
+    )
+    return Sentence("complete the steps of the move: ", steps)
 
 
 def _hand_over(old: Claimant) -> str:
