@@ -25,14 +25,14 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 # Run first, because other hooks deselect some of a test's releases.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    """Mark a test `long` with the releases between its oldest and its newest."""
+    """Mark a test `long` with every release except its newest."""
     tests = defaultdict(dict)
     for item in filter(_may_omit_releases, items):
         tests[item.function][item] = RELEASES.index(item.callspec.params["release"])
     for cases in tests.values():
-        kept = (min(cases.values()), max(cases.values()))
+        newest = max(cases.values())
         for item, position in cases.items():
-            if position not in kept:
+            if position != newest:
                 item.add_marker("long")
 
 

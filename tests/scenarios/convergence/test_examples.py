@@ -104,6 +104,7 @@ EXAMPLES = {
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
+@pytest.mark.long
 def test_a_sequence_keeps_every_invariant(simulator: Simulator, name: str) -> None:
     with patch("tests.scenarios.convergence.simulation.check_prediction", wraps=check_prediction) as check:
         failure = replay(simulator, EXAMPLES[name])

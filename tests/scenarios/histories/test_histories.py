@@ -31,7 +31,8 @@ _BY_NAME = {str(history): history for history in pipeline_histories()}
 _TOFU_LAST = sorted(selection()[::4], key=lambda history: history.style == "tofu")
 _ONE_PER_CHANGE = {history.change: history for history in _TOFU_LAST}
 _SAMPLE = selection() if IS_EXHAUSTIVE else tuple(_ONE_PER_CHANGE.values())
-HISTORIES = (*_SAMPLE, *claims_selection(), *(_BY_NAME[f"pipeline/{name}"] for name in _PIPELINES))
+_CLAIMS_AND_PIPELINES = (*claims_selection(), *(_BY_NAME[f"pipeline/{name}"] for name in _PIPELINES))
+_LONG = [pytest.param(history, marks=pytest.mark.long) for history in _CLAIMS_AND_PIPELINES]
 
 
 @pytest.fixture(scope="session")
@@ -39,7 +40,7 @@ def runner(tmp_path_factory: pytest.TempPathFactory) -> Runner:
     return Runner(tmp_path_factory.mktemp("histories"))
 
 
-@pytest.mark.parametrize("history", HISTORIES, ids=str)
+@pytest.mark.parametrize("history", [*_SAMPLE, *_LONG], ids=str)
 def test_a_history_harms_no_resource_and_converges(runner: Runner, history: History) -> None:
     if history.style == "tofu" or history.change == "change-kind":
         tools.tofu()

@@ -12,6 +12,8 @@ from tests.support.kubernetes.project import CLUSTER
 from tests.support.servers.kube_api import GUEST, KubeApi, definition, reserved_port
 from tests.support.worlds.trees import WEB, TreeWorld
 
+pytestmark = pytest.mark.long
+
 HELM, ARGO = "helm.sh/hook", "argocd.argoproj.io/hook"
 
 
@@ -62,7 +64,6 @@ def job(name: str, annotations: dict[str, str], image: str = "x:1") -> dict[str,
     return {**template, "apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": template["spec"]}}}
 
 
-@pytest.mark.long
 def test_objects_in_a_new_namespace_are_shown_as_new_with_secrets_masked(site: Site) -> None:
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"key": "hunter2"}}
     shown = site.release(config_map("one", k="a"), secret).diff(exits=2).stdout
@@ -74,7 +75,6 @@ def test_objects_in_a_new_namespace_are_shown_as_new_with_secrets_masked(site: S
     assert site.diff(exits=0).stdout == ""
 
 
-@pytest.mark.long
 def test_drift_is_shown_and_overwritten_only_with_force(site: Site) -> None:
     site.release(config_map("one", k="a")).apply()
     site.api.request("PATCH", f"{site.core}/configmaps/one", {"data": {"k": "edited"}})
@@ -93,7 +93,6 @@ def test_objects_applied_by_kubectl_are_updated_without_conflicts(site: Site) ->
     assert site.api.get(f"{site.core}/configmaps/one")["data"] == {"k": "b"}
 
 
-@pytest.mark.long
 def test_custom_resources_follow_their_definition_and_use_the_release_namespace(site: Site) -> None:
     group = f"{site.namespace}.example.com"
     widget = {"apiVersion": f"{group}/v1", "kind": "Widget", "metadata": {"name": "w"}}
@@ -106,7 +105,6 @@ def test_custom_resources_follow_their_definition_and_use_the_release_namespace(
     assert len(site.api.get(f"/apis/{group}/v1/namespaces/{site.namespace}/widgets")["items"]) == 2
 
 
-@pytest.mark.long
 def test_upgrade_hooks_are_replaced_but_install_hooks_and_data_are_kept(site: Site) -> None:
     data = {**config_map("data"), "metadata": {"name": "data", "annotations": {HELM: "pre-upgrade"}}}
     site.release(job("migrate", {HELM: "pre-upgrade"}), job("seed", {HELM: "post-install"}), data).apply()
@@ -135,7 +133,6 @@ def test_only_install_upgrade_and_sync_hooks_are_applied_in_order(site: Site) ->
     assert [name for name in hooks if name in result.stderr] == list(hooks)[4:]
 
 
-@pytest.mark.long
 def test_a_hook_with_a_generated_name_is_created_by_every_apply(site: Site) -> None:
     site.release(job("migrate-", {ARGO: "PreSync"})).apply()
     assert "created by every apply" in site.diff(exits=0).stdout
@@ -154,7 +151,6 @@ def test_an_awaited_hook_must_succeed_before_later_objects_are_applied(site: Sit
     assert ("one" in site.uids()) == (phase == "Succeeded")
 
 
-@pytest.mark.long
 def test_removed_objects_are_reported_until_they_are_deleted(site: Site) -> None:
     site.release(config_map("one"), config_map("two")).apply()
     assert "NYL-OBJECTS-ORPHANED" not in site.apply("--only-kind", "Namespace").stderr
@@ -177,7 +173,6 @@ def test_access_to_the_applied_kinds_in_the_context_namespace_is_enough(site: Si
     assert list(site.uids()) == ["once"]
 
 
-@pytest.mark.long
 def test_invalid_objects_unreachable_clusters_and_unknown_contexts_fail(site: Site) -> None:
     failed = site.release(config_map("one"), {**config_map("two"), "dta": {}}).apply(exits=1)
     assert "configmap/one serverside-applied" in failed.stdout

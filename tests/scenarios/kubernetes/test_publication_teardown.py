@@ -13,6 +13,8 @@ from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.trees import SETTINGS
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 CATALOG = "_nyl/catalog/application.argoproj.io/argocd"
 WEB = f"{CATALOG}/web.yaml"
 OWN = f"{CATALOG}/prod-catalog.yaml"
@@ -77,7 +79,6 @@ def estate(declared: PublicationWorld) -> PublicationWorld:
     return world
 
 
-@pytest.mark.long
 def test_a_publication_waits_between_its_phases_until_the_removal_is_confirmed(estate: PublicationWorld) -> None:
     first = estate.reconcile("--allow-teardown", exits=2)
     assert results(first) == {"kubernetes": "tearing-down", "free": "removed", "image": "pending-teardown"}
@@ -108,7 +109,6 @@ def test_a_publication_is_restored_after_its_teardown_is_abandoned(estate: Publi
     estate.nyl("state", "check", "-e", "dev")
 
 
-@pytest.mark.long
 def test_a_kill_after_the_first_phase_was_pushed_is_taken_up_where_it_was(estate: PublicationWorld) -> None:
     killed(estate, "after publication push", "--allow-teardown")
     assert f"prod/{WEB}" not in files(estate)
@@ -121,7 +121,6 @@ def test_a_kill_after_the_first_phase_was_pushed_is_taken_up_where_it_was(estate
     estate.nyl("state", "check", "-e", "dev")
 
 
-@pytest.mark.long
 def test_a_kill_in_the_second_phase_is_taken_up_as_well_and_reports_how_the_wait_ended(
     estate: PublicationWorld,
 ) -> None:
@@ -160,7 +159,6 @@ def test_a_hold_during_the_wait_pauses_it_before_the_second_phase(estate: Public
     assert 'confirmedRemoval: {"kubernetes":"confirmed by ' in estate.message()
 
 
-@pytest.mark.long
 def test_a_unit_that_returns_during_the_wait_starts_again_once_its_old_incarnation_is_deleted(
     estate: PublicationWorld,
 ) -> None:
@@ -180,7 +178,6 @@ def test_a_unit_that_returns_during_the_wait_starts_again_once_its_old_incarnati
     assert f"prod/{SETTINGS}" in files(estate)
 
 
-@pytest.mark.long
 def test_a_delay_is_over_automatically(declared: PublicationWorld) -> None:
     declared.publication(teardownWait={"strategy": "delay", "duration": "2h"}).commit("Wait")
     assert results(declared.reconcile())["kubernetes"] == "current"

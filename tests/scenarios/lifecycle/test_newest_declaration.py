@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 RETAIN = {"deletionPolicy": "Retain"}
 FILE = "units/db.yaml"
 
@@ -78,7 +80,6 @@ def test_a_rollback_does_not_remove_retain(world: World) -> None:
     assert outcome(world, "--source", old) == "retained"
 
 
-@pytest.mark.long
 def test_an_invalid_newest_declaration_stops_the_teardown(world: World) -> None:
     db(deploy(world), deletionPolcy="Retain").commit()
     world.remove(FILE).commit()

@@ -7,6 +7,8 @@ import pytest
 from tests.support.worlds.source_history import add_commits
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def world(tmp_path: Path) -> World:

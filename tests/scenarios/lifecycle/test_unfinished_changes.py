@@ -6,6 +6,8 @@ from tests.support.faults.crashes import die_in
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import command, from_unit
 
+pytestmark = pytest.mark.long
+
 CLOUD = '"${HOME%/*}"/cloud'
 TEARDOWN = ("teardown", "-e", "dev", "--all", "--reason", "Unused")
 
@@ -308,7 +310,6 @@ def test_an_abandoned_teardown_is_an_attempt_that_an_operator_can_discard(shop):
     assert (shop.reconcile().verdicts()["cdn"], shop.ran()) == ("current", [])
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("destination", ["edge", "core"])
 @pytest.mark.parametrize(
     "uses",

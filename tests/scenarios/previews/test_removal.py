@@ -18,8 +18,9 @@ from tests.support.worlds.previews import (
 )
 from tests.support.worlds.stacks import module, stack
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 def test_approvals_holds_and_retain_do_not_stop_a_removal(deployed):
     service(deployed, "kept", deletionPolicy="Retain", approval="manual", dependsOn=["web"])
     service(deployed, "tombstone", deletionPolicy="Retain")
@@ -44,7 +45,6 @@ def test_a_preview_is_removed_from_an_invalid_commit_and_its_name_reused(deploye
     assert up(deployed).verdicts("pr-7") == {"web": "executed"}
 
 
-@pytest.mark.long
 def test_a_failed_teardown_expires_the_preview_and_prune_continues_with_the_others(deployed):
     service(deployed, "db", teardown='test -e "$HOME/fixed"')
     service(deployed, dependsOn=["db"]).commit()
@@ -101,7 +101,6 @@ def test_prune_spares_a_preview_whose_name_an_environment_has_taken(deployed):
     assert services(deployed) == ["pr-7"]
 
 
-@pytest.mark.long
 def test_the_teardown_of_a_producer_proceeds_and_lists_the_readable_previews_that_use_it(deployed):
     deployed.unit("db", writes={"host": "db"}, teardown={"command": ["true"]}).commit()
     deployed.reconcile()

@@ -9,6 +9,8 @@ from tests.support.tools import tool
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.previews import NAME, PREVIEWED, down, preview_refs, prune, template, up
 
+pytestmark = pytest.mark.long
+
 CLAIMS = [f"db/{NAME}"]
 BUCKET = {"command": "touch ~/cloud/bucket", "teardown": "rm ~/cloud/bucket"}
 TAGGED = BUCKET | {"command": "echo $NYL_ENVIRONMENT > ~/cloud/bucket"}
@@ -110,7 +112,6 @@ def test_a_teardown_of_all_units_asks_as_a_removal_does(project, fix, left):
     assert resources(project) == left
 
 
-@pytest.mark.long
 def test_claims_of_an_update_count_before_dev_has_recorded_any(project):
     deploy(declare(project, PIPED))
     down(project, exits=2)
@@ -128,7 +129,6 @@ def test_a_shared_resource_that_is_tagged_with_the_name_survives_prune_and_the_s
     assert (resources(project), preview_refs(project)) == (["bucket"], [])
 
 
-@pytest.mark.long
 def test_both_fixes_combine_if_a_shared_unit_depends_on_one_of_the_previews_own(project):
     deploy(declare(declare(project, PIPED), TAGGED, "bucket", dependsOn=["db"]))
     kept = down(project, exits=2)

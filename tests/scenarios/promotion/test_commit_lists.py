@@ -9,6 +9,8 @@ from tests.support.worlds.ci_clones import actions_checkout, serve_origin
 from tests.support.worlds.copies import copied
 from tests.support.worlds.pipeline import PATH, release
 
+pytestmark = pytest.mark.long
+
 STAGING = ("-e", "staging")
 
 
@@ -29,7 +31,6 @@ def listed(world, *arguments, **options):
     return [" ".join(line) for line in re.findall(r"^  ([-+]) [0-9a-f]{8} (.*)", output, re.MULTILINE)]
 
 
-@pytest.mark.long
 def test_the_list_starts_at_the_last_run_and_not_at_the_last_promotion(deployed):
     assert listed(deployed, "promote", PATH) == ["+ v2"]
     release(deployed, "v3")
@@ -76,7 +77,6 @@ def test_an_ordinary_plan_a_pull_request_and_a_plan_without_changes_list_nothing
         assert listed(reconciled, "plan", "-e", "dev", *options) == []
 
 
-@pytest.mark.long
 def test_a_unit_that_a_promotion_left_behind_is_named_after_the_next_promotion(deployed):
     deployed.unit("deploy", labels={"in": "staging"}, approval="manual").commit("Require an approval")
     deployed.reconcile()

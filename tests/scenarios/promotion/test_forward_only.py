@@ -7,6 +7,8 @@ import pytest
 from tests.support.worlds.declarations import command, from_unit
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 KEPT = "NYL-UNIT-FORWARD-ONLY"
 
 
@@ -26,7 +28,6 @@ def deploy(world: World, *arguments: str, **options: Any) -> list[str]:
     return world.ran()
 
 
-@pytest.mark.long
 def test_a_rollback_to_before_the_field_skips_the_unit(world: World) -> None:
     first, second = commit(world, "v1"), commit(world, "v2")
     world.initialise().reconcile()
@@ -47,7 +48,6 @@ def test_a_rollback_to_before_the_field_skips_the_unit(world: World) -> None:
     assert deploy(world, "--source", first, "--unit", "migrate", "--reapply", "--reason", "restored") == ["migrate"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("tears_down", [False, True])
 def test_the_receipt_survives_a_commit_without_the_unit(world: World, tears_down: bool) -> None:
     empty = world.environment("dev").unit("build").commit()
@@ -61,7 +61,6 @@ def test_the_receipt_survives_a_commit_without_the_unit(world: World, tears_down
     assert "migrate" not in deploy(world)
 
 
-@pytest.mark.long
 def test_a_hotfix_skips_the_unit_unless_it_changes_it(world: World) -> None:
     first = commit(world, "v1")
     commit(world, "v2", forwardOnly=True)
@@ -127,7 +126,6 @@ def test_removing_the_unit_in_a_newer_commit_tears_it_down(world: World) -> None
     assert dropped.exists()
 
 
-@pytest.mark.long
 def test_a_failed_attempt_does_not_move_the_receipts_commit(world: World) -> None:
     first = commit(world, "v1")
     commit(world, "v2", forwardOnly=True)
@@ -140,7 +138,6 @@ def test_a_failed_attempt_does_not_move_the_receipts_commit(world: World) -> Non
     assert deploy(world, "--source", third) == ["build", "migrate", "app"]
 
 
-@pytest.mark.long
 def test_a_rollback_passes_a_failed_migration_which_still_needs_recovery(world: World) -> None:
     first = commit(world, "v1", forwardOnly=True)
     world.initialise().reconcile()
@@ -174,7 +171,6 @@ def test_a_failure_in_a_rollback_links_to_steps_that_finish_it(world, has_failed
     assert deploy(world, "--source", first, exits=2) == ["app"]
 
 
-@pytest.mark.long
 def test_a_failed_reapply_in_a_rollback_suggests_keeping_the_receipt(world: World) -> None:
     first = commit(world, "v1", "exit 1")
     commit(world, "v2", forwardOnly=True)
@@ -205,7 +201,6 @@ def test_a_rollback_skips_the_unit_although_an_output_that_it_read_is_gone(world
     assert deploy(world, "--source", first) == ["app"]
 
 
-@pytest.mark.long
 def test_the_fix_for_a_lost_commit_runs_the_version_that_it_names(world: World) -> None:
     first = commit(world, "v1", forwardOnly=True)
     commit(world, "v2", forwardOnly=True)

@@ -11,6 +11,8 @@ from tests.support.worlds.pipeline import PATH, declare_path, promote
 from tests.support.worlds.world import World
 from tests.units.building import eventually
 
+pytestmark = pytest.mark.long
+
 DEV = {"in": "dev"}
 REAPPLY = ("--reapply", "--reason", "restart")
 
@@ -96,7 +98,6 @@ def test_a_pass_survives_a_rename_a_new_dependency_and_unrelated_executions(worl
     assert (world.ran(), results(world)) == (["other"], {"smoke": "pass"})
 
 
-@pytest.mark.long
 def test_an_indirect_dependency_in_another_environment_outdates_a_pass(world: World) -> None:
     service(world).environment("edge", unitSelector={"matchLabels": {"in": "edge"}})
     qa = {"name": "qa", "from": "external"}

@@ -10,6 +10,8 @@ from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 REASON = ("--reason", "Checked")
 REAPPLY = ("--unit", "web", "--reapply", *REASON)
 PAGE = [f"line {number}" for number in range(20)]
@@ -73,7 +75,6 @@ def follow(world: World, diagnostic) -> dict:
     return world.report(*diagnostic["fix"].split("`")[-2].split()[1:]).json["details"]["record"]
 
 
-@pytest.mark.long
 def test_a_failure_stands_until_the_name_passes_or_is_no_longer_declared(world):
     bad = release(world, 1)
     attest(world, "pass")
@@ -91,7 +92,6 @@ def test_a_failure_stands_until_the_name_passes_or_is_no_longer_declared(world):
     assert promote(world)["sourceCommit"] == undeclared
 
 
-@pytest.mark.long
 def test_a_failure_is_recorded_while_the_environment_runs_and_after_it_has_moved_on(world):
     first, second = release(world, 1), release(world, 1, 2)
     world.forget().unit("slow", script=waits(world)).commit()
@@ -144,7 +144,6 @@ def roll_back_a_failed_test(world: World, depends_on: list) -> None:
         world.nyl("verify", "-e", "dev", "--unit", "smoke", exits=(0, 3))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("dependency", ["app", {"unit": "app", "rerun": True}], ids=["plain", "rerun"])
 def test_the_deployed_commit_is_promoted_after_a_rollback_and_a_revert(world, dependency):
     roll_back_a_failed_test(world, [dependency])
@@ -154,7 +153,6 @@ def test_the_deployed_commit_is_promoted_after_a_rollback_and_a_revert(world, de
     world.reconcile("-e", "staging")
 
 
-@pytest.mark.long
 def test_a_pass_that_outlives_the_return_of_the_bad_change_clears_nothing(world):
     roll_back_a_failed_test(world, [])
     assert "has not passed since" in refusal(world, "--revision", release(world, 1))["message"]
@@ -169,7 +167,6 @@ def test_a_pass_is_recorded_again_after_a_late_failure(world):
     assert promote(world)["sourceCommit"] == commit
 
 
-@pytest.mark.long
 def test_a_late_failure_in_the_first_stage_blocks_the_last_until_it_is_overridden(world):
     release(world, 1)
     attest(world, "fail", "--expect-revision", "v1")
@@ -182,7 +179,6 @@ def test_a_late_failure_in_the_first_stage_blocks_the_last_until_it_is_overridde
     assert promote(world, path="prod")["sourceCommit"] == overridden["sourceCommit"]
 
 
-@pytest.mark.long
 def test_a_promotion_that_is_rejected_before_it_is_applied_waits_for_a_rollback_or_an_override(world):
     first, bad = promote(world)["sourceCommit"], release(world, 1)
     promote(world)
@@ -197,7 +193,6 @@ def test_a_promotion_that_is_rejected_before_it_is_applied_waits_for_a_rollback_
     assert not world.reconcile("-e", "staging").codes
 
 
-@pytest.mark.long
 def test_a_withdrawn_promotion_stays_rejected_but_does_not_pause_the_path(world):
     first = promote(world)["sourceCommit"]
     release(world, 1)
@@ -214,7 +209,6 @@ def test_a_withdrawn_promotion_stays_rejected_but_does_not_pause_the_path(world)
     assert "was a rollback" in refusal(world)["message"]
 
 
-@pytest.mark.long
 def test_a_rollback_restores_the_earlier_record_and_rejects_the_commit_that_it_leaves(world):
     first, bad = promote(world), release(world, 1)
     promote(world)
@@ -238,7 +232,6 @@ def test_a_rollback_restores_the_earlier_record_and_rejects_the_commit_that_it_l
     world.nyl("state", "check", "-e", "prod")
 
 
-@pytest.mark.long
 def test_a_rollback_needs_no_evidence_that_the_earlier_promotion_waived(world):
     declare_path(world, "dev", "staging", evidence="attested")
     waived = release(world, 1)
@@ -251,7 +244,6 @@ def test_a_rollback_needs_no_evidence_that_the_earlier_promotion_waived(world):
     assert (record["sourceCommit"], record["rollback"], record["restores"]) == (waived, True, 2)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("later", "is_undone"),
     [((), True), ((10,), True), ((1, 10), False)],
@@ -332,7 +324,6 @@ def test_a_unit_that_was_renamed_since_a_hotfix_goes_back_only_if_it_differs(wor
     assert [each["message"].partition("go back: ")[2] for each in ended] == listed
 
 
-@pytest.mark.long
 def test_a_summarized_failure_survives_a_state_move(world):
     bad = release(world, 1)
     attest(world, "fail")
@@ -345,7 +336,6 @@ def test_a_summarized_failure_survives_a_state_move(world):
     assert f"failed at commit {bad[:12]}" in refusal(world, cwd=shallow_clone(world))["message"]
 
 
-@pytest.mark.long
 def test_a_blobless_clone_fetches_the_files_of_earlier_states_together(world):
     world.git("config", "uploadpack.allowFilter", "true", cwd=world.origin)
     trips = []

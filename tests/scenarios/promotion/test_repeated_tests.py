@@ -6,6 +6,8 @@ from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.pipeline import PATH, declare_path, promote
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 DEV = {"in": "dev"}
 STRICT = "[orchestration]\nfail_on_failed_attestation = true\n"
 
@@ -49,7 +51,6 @@ def test_a_change_to_an_indirect_dependency_repeats_the_test_and_can_be_promoted
     assert world.reconcile().environment()["written"] == []
 
 
-@pytest.mark.long
 def test_a_test_that_a_run_excludes_waits_for_the_next_one(world: World) -> None:
     service(world).initialise().reconcile()
     (world.tmp / "plan.json").write_text(world.plan().stdout)

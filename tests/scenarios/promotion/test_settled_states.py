@@ -8,6 +8,8 @@ from tests.support.worlds.ci_clones import serve_origin, shallow_clone
 from tests.support.worlds.declarations import command, resource
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 ONE_REF = {"desiredRef": "refs/heads/state", "observedRef": "refs/heads/state", "path": "dev"}
 REVIEW = [{"name": "review", "from": "external"}]
 
@@ -74,7 +76,6 @@ def test_a_run_of_one_unit_settles_with_the_declarations_of_all(world):
     assert results(states(world)[0]) == {"qa": "pending", "smoke": "pending"}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("spec", [{}, {"state": ONE_REF}], ids=["two refs", "one ref"])
 def test_a_state_keeps_its_last_attestations_until_a_receipt_changes(world, spec):
     attest(deploy(world, **spec), "qa", "fail")
@@ -106,7 +107,6 @@ def test_clearing_a_condition_does_not_revive_the_state_that_it_ended(world):
     assert [bool(state["endedAt"]) for state in states(world)] == [False, True]
 
 
-@pytest.mark.long
 def test_states_and_attestations_survive_a_move_and_a_rename(world):
     attest(deploy(world), "qa", "pass")
     world.unit("web", arguments=["2"], attestations=REVIEW).commit()

@@ -9,6 +9,8 @@ from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 
 def test_shallow_clone_fetches_the_history_of_all_environments_once(world: World) -> None:
     world.environment("dev").environment("production").environment("new")

@@ -15,6 +15,8 @@ from tests.support.worlds.declarations import resource
 from tests.support.worlds.pipeline import PATH, promote
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 STAGING = ("-e", "staging")
 
 
@@ -135,7 +137,6 @@ def test_a_pending_teardown_in_a_target_does_not_block_pushes(pending: World) ->
     pending.git("push", "origin", "HEAD:main")
 
 
-@pytest.mark.long
 def test_approvals_holds_and_teardown_permission_apply_after_a_rollback(unpromoted: World) -> None:
     world, labels, commits = unpromoted, {"in": "staging"}, []
     for version in ("v1", "v2"):
@@ -221,7 +222,6 @@ def shown_result(world: World) -> str:
     return word
 
 
-@pytest.mark.long
 def test_a_promotion_is_applied_only_when_every_unit_has_run_and_passed(unpromoted: World) -> None:
     world, result = unpromoted, unpromoted.tmp / "result"
     script = f"""result=$(cat {result}); printf '{{"smoke": "%s"}}' "$result" > "$NYL_ATTESTATIONS" """

@@ -10,6 +10,8 @@ from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.copies import copied
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 BOTH = ("-e", "base", "-e", "dev")
 DEV = {"env": "dev"}
 

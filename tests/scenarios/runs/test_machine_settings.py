@@ -19,6 +19,8 @@ from tests.support.worlds.policies import bucket, deployed_acl, policy
 from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.trees import WEB
 
+pytestmark = pytest.mark.long
+
 SETTINGS = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {from: chart}\n"
 NEEDS_PROXY = 'test -n "${HTTPS_PROXY-}"'
 

@@ -10,6 +10,8 @@ from tests.support.faults.gates import wait_until
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 NAMES = ("a", "b", "c")
 ALL = tuple(word for name in NAMES for word in ("-e", name))
 FOREVER = "while :; do sleep 0.05; done"

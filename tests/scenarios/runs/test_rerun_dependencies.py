@@ -7,6 +7,8 @@ import pytest
 from tests.support.worlds.declarations import command
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 BOTH = ("-e", "dev", "-e", "edge")
 
 

@@ -11,6 +11,8 @@ from tests.support.worlds.previews import service, template, up
 from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 FILE = "secrets.yaml"
 OUTDATED = "NYL-SECRET-OUTDATED"
 ROTATED = "NYL-SECRET-ROTATED"

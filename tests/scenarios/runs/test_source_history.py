@@ -11,6 +11,8 @@ from tests.support.worlds.ci_clones import actions_checkout, serve_origin, shall
 from tests.support.worlds.source_history import add_branches, add_commits
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 COMMITS = 300
 PULLS = ["main", "refs/pull/*/head"]
 
@@ -74,7 +76,6 @@ def test_a_branch_named_main_is_not_protected_unless_it_is_the_default(world: Wo
     assert (world.ran(), world.refs()) == ([], before)
 
 
-@pytest.mark.long
 def test_a_teardown_fetches_only_the_recorded_commit(world: World, server: HttpGit) -> None:
     history = start(world)
     world.reconcile()

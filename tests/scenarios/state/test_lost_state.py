@@ -11,6 +11,8 @@ from tests.support.process.processes import Invocation
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 
+pytestmark = pytest.mark.long
+
 DESIRED, OBSERVED = "refs/heads/nyl/dev/desired", "refs/heads/nyl/dev/observed"
 
 
@@ -97,7 +99,6 @@ def test_state_can_start_over_on_purpose(world: World, deliberate: bool, options
     world.nyl("state", "check", "-e", "dev")
 
 
-@pytest.mark.long
 def test_documented_steps_remove_a_secret(world: World) -> None:
     outputs = {"password": {"type": "string", "sensitive": True}}
     deployed(world).unit("account", writes={"password": "hunter2-canary"}, outputs=outputs).commit()
@@ -116,7 +117,6 @@ def test_documented_steps_remove_a_secret(world: World) -> None:
     world.nyl("state", "check", "-e", "dev")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("options", [[], ["--depth=1"]])
 @pytest.mark.parametrize("purge", ["--path key.pem --invert-paths", "--replace-text ../secrets.txt"])
 def test_the_fix_after_a_purge_keeps_newer_results(world: World, purge: str, options: list[str]) -> None:
@@ -134,7 +134,6 @@ def test_the_fix_after_a_purge_keeps_newer_results(world: World, purge: str, opt
     assert world.ran() == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("last", [[], ["hold", "attest"], ["attest", "hold"]])
 def test_a_purge_of_several_runs_is_not_mistaken_for_a_reset(world: World, last: list[str]) -> None:
     deployed(world.write("key.pem", "secret")).environment(attestations=["qa"]).unit("second").commit()

@@ -4,9 +4,13 @@ import shutil
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
+
+pytestmark = pytest.mark.long
 
 NAME = "refs/heads/nyl/dev"
 

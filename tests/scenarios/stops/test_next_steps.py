@@ -78,7 +78,7 @@ def cases() -> Iterator[object]:
         if row.is_quick:
             yield pytest.param(row, [checks.pop(0)], id=f"{row.name}-quick")
         if checks:
-            yield pytest.param(row, checks, id=row.name, marks=pytest.mark.slow)
+            yield pytest.param(row, checks, id=row.name, marks=[pytest.mark.slow, pytest.mark.long])
 
 
 def test_every_cause_has_a_row() -> None:
