@@ -313,7 +313,8 @@ def _missing_sources(workspace: Workspace, store: StateStore, commits: Sequence[
             f"local runs of {store.refs.environment} used commit {commit}, which is not on any branch of "
             f"{remote.description}; other clones need it to tear down the units",
             f"push it with `git push {remote_name(workspace.repository)} {commit}:refs/heads/<branch>`, then merge "
-            "that branch unless you rolled it back, or the next deployment undoes its changes",
+            "that branch unless you rolled it back, or the next deployment undoes its changes; "
+            "before you deploy that merge, revert any release that you rolled back",
             Severity.WARNING,
             store.refs.environment,
         )
