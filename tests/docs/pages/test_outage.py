@@ -35,9 +35,8 @@ class Shop(World):
         if is_promoted:
             path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
             self.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
-            self.environment("prod", source={"fromPromotion": {"path": "release"}}).environment().initialise(
-                "dev", "prod"
-            )
+            self.environment("prod", source={"fromPromotion": {"path": "release"}}, protectedRefs=["main", "hotfix"])
+            self.environment().initialise("dev", "prod")
         else:
             self.environment("prod").initialise("prod")
         self.web("v1").release()
@@ -307,3 +306,21 @@ def test_a_promoted_environment_keeps_a_rollback_that_a_plain_run_followed(tmp_p
     shop.follow(reconcile)
     assert shop.follow(retries).code == 0
     assert shop.after_next_merge() == ("v1", "small")
+
+
+def test_a_promoted_revert_keeps_both_a_rollback_and_a_hotfix(tmp_path):
+    shop = Shop(tmp_path, is_promoted=True)
+    shop.web("v2").release()
+    with shop.outage():
+        shop.paste(FORCE + "git switch -c hotfix v1")
+        shop.enlarge()
+        shop.paste(FIX.replace("--local", "--local --source hotfix"))
+    push, *imports = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
+    assert "revert any release that you rolled back" in push
+    for fix in (push.replace("<branch>", "hotfix"), *imports):
+        shop.follow(fix)
+        assert shop.version() == "v1"
+    shop.paste("git switch main\ngit pull\ngit revert --no-edit HEAD\ngit merge --no-edit hotfix\ngit push")
+    assert shop.paste("nyl reconcile -e dev\nnyl promote release\nnyl reconcile -e prod").code == 0
+    assert "NYL-ENVIRONMENT-PAUSED" not in shop.paste(STATUS).codes
+    assert shop.after_next_merge() == ("v1", "large")

@@ -112,6 +112,7 @@ def test_a_retry_after_a_revert_runs_the_old_version_again(shop):
     assert "--unchanged" not in str(deploy(declare(shop, "db", version=2, fails=True), exits=3).diagnostics)
     revert(shop)
     (failure,) = (each["fix"] for each in shop.reconcile(exits=3).diagnostics if each["code"] == "NYL-UNIT-FAILED")
+    assert "reverted or never pushed" in failure
     assert "--unchanged" in failure
     assert "--retry --reason <text>`, and the next reconcile runs the old version again" in failure
     retried = recover(shop, "db", "--retry").stderr
