@@ -36,10 +36,11 @@ class MemoryRun(ReconcileRun):
     ) -> None:
         self._prepared, self._only = prepared, only
         self._work = _Work(resolver, lifecycle, own_inputs=None, rotations=None, warnings=())
-        self._options, self._fail_fast = options, options.get("fail_fast", False)
+        self._scheduling, self._fail_fast = options, options.get("fail_fast", False)
         self._request = ReconcileRequest(Selection((prepared.name,)))
         self._outcome, self._warnings = RunOutcome(), []
-        self._logs = self._plan = None
+        self._logs = None
+        self._options = SimpleNamespace(plan=None)
         self._invocation = SimpleNamespace(load_policies=lambda: None)
         session.snapshot = resolver.ledger.snapshot
         self._transaction = SimpleNamespace(lease=lambda: nullcontext(session))
@@ -64,7 +65,7 @@ class MemoryRun(ReconcileRun):
         return self._work.lifecycle.facts
 
     def _scheduler(self, session: Any, facts: RunFacts) -> Scheduler:
-        return Scheduler(session, facts, **self._options)
+        return Scheduler(session, facts, **self._scheduling)
 
     def _commit(self, session: object, facts: RunFacts, executor: object, conclusion: Any) -> Any:
         self._conclusion = conclusion

@@ -1,8 +1,8 @@
 """The reconcile of one environment. `Run.report` calls the steps that this module supplies.
 
-`_resolve` decides what to do, and stores that as a `_Work`. `_executions` and `_teardowns` hand it to the scheduler,
-and `_conclude` collects the results. `idle_report` tries the same steps without the lease, and gives up if a unit would
-start.
+`_resolve` decides what to do, and stores that as a `_Work`. `_executions` and `_recheck` then alternate until no test
+is due. `_teardowns` follows, and `_conclude` collects the results. `idle_report` tries the same steps without the
+lease, and gives up if a unit would start.
 
 CI jobs can start out of order. A job for an old commit stops with NYL-SOURCE-SUPERSEDED before any unit starts:
 
@@ -136,10 +136,7 @@ class ReconcileRun(Run):
         self._prepared = prepared
         self._preceding = preceding
         self._only = options.only
-        self._approvals = options.approvals
-        self._approver = options.approver
-        self._plan = options.plan
-        self._shown = options.shown
+        self._options = options
         self._fingerprints: dict[tuple[str, str], str] = {}
         """Kept from `idle_report`, so that `report` does not run the fingerprint commands again."""
         self.verdicts: tuple[UnitReport, ...] = ()
@@ -263,7 +260,6 @@ class ReconcileRun(Run):
             warnings += rotations.check_file()
             facts = replace(facts, with_secret_versions=rotations.with_versions)
         permissions = self._teardown_permissions()
-        rules = self._run_rules()
         # A run with --unit deletes nothing.
         deletes = self._only is None
         lifecycle = lifecycle_work(states, facts, permissions, prepared.kinds, executor, deletes=deletes)
@@ -274,7 +270,7 @@ class ReconcileRun(Run):
             prepared,
             snapshot,
             lifecycle,
-            rules=rules,
+            rules=self._run_rules(),
             slots=executor.slots,
             preceding=self._preceding,
             own=own,
@@ -309,7 +305,7 @@ class ReconcileRun(Run):
             snapshot.desired_commit,
             # With --reapply, the reason is recorded in `reapply` instead of as the reason for the whole run.
             reason="" if self._request.reapply else reason,
-            approver=self._approver,
+            approver=self._options.approver,
             reapply={"by": str(self._transaction.identity), "reason": reason},
             secret_values=self._workspace.secret_values,
             secret_variables=lambda: self._workspace.secret_variables,
@@ -323,7 +319,7 @@ class ReconcileRun(Run):
             allow_incomplete=deletions.incomplete,
             stops_at_waits=self._request.fail_fast,
             allow_teardown_of=deletions.allowed_in(self._prepared.name),
-            plan=self._plan,
+            plan=self._options.plan,
         )
 
     def _run_rules(self) -> RunRules:
@@ -364,7 +360,7 @@ class ReconcileRun(Run):
             work.resolver,
             work.lifecycle,
             tip,
-            self._shown,
+            self._options.shown,
             no_destroy=self._request.no_destroy,
             offline=self._workspace if self._transaction.store.access.is_local else None,
         )
@@ -378,11 +374,11 @@ class ReconcileRun(Run):
         author = self._transaction.identity.name
         pausing = pause_change(self._workspace, prepared, work.resolver, work.lifecycle, self._executable, author)
         pausing.check(prepared, self._request.job_limits, snapshot.promotion_sequence)
-        if self._request.job_limits.obeys_pause and self._plan is not None:
+        if self._request.job_limits.obeys_pause and self._options.plan is not None:
             replaced = replaced_commit(snapshot, self._only)
             if replaced is not None:
                 # If `_check_source` has warned that the run removes a hotfix, the plan must have shown that too.
-                pausing.check_hotfix(prepared, replaced, work.warnings, self._plan)
+                pausing.check_hotfix(prepared, replaced, work.warnings, self._options.plan)
         return pausing
 
     def _bind_approvals(self, resolver: Resolver, lifecycle: LifecycleWork) -> Iterable[Diagnostic]:
@@ -391,7 +387,7 @@ class ReconcileRun(Run):
         units = self._prepared.units
         leaving = lifecycle.outside(resolver.ledger)
         if self._request.deletions.only:
-            check_leaving(name, self._approvals, leaving)
+            check_leaving(name, self._options.approvals, leaving)
             resolutions = {}
         else:
             selected = units if self._only is None else units.keys() & self._only
@@ -403,10 +399,10 @@ class ReconcileRun(Run):
             return units[unit].reports_digest
 
         follow_ons = set[str]()
-        if self._plan is not None:
-            follow_ons = {unit for unit, entry in self._plan.units.items() if entry.may_run}
+        if self._options.plan is not None:
+            follow_ons = {unit for unit, entry in self._options.plan.units.items() if entry.may_run}
         approvable = Approvable(name, resolutions, leaving, reports_digest, follow_ons, self._reapplied_keys(resolver))
-        bound = bind_approvals(self._approvals, approvable)
+        bound = bind_approvals(self._options.approvals, approvable)
         resolver.approve(bound.executions)
         lifecycle.approve(bound.teardowns)
         return bound.warnings
@@ -487,7 +483,7 @@ class ReconcileRun(Run):
             kinds=lifecycle.kinds,
             deletions=lifecycle.deletions(resolver.ledger, self._outcome),
             leaving_only=self._request.deletions.only,
-            plan_digest=self._plan.digest if self._plan else None,
+            plan_digest=self._options.plan.digest if self._options.plan else None,
             local=self._request.local,
             failed_rollbacks=frozenset(filter(self._is_failed_rollback, self._outcome.ended)),
             limits=self._limits,

@@ -224,7 +224,7 @@ def _deployed_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
 
 
 def _is_outdated(invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot, deployed: str) -> bool:
-    """Return whether a reconcile from this checkout would be rejected as a rollback."""
+    """Return whether the source commit lacks the deployed commit, and a reconcile would reject it as a rollback."""
     workspace = invocation.workspace
     commit = prepared.source.commit
     if is_known_ancestor(workspace.repository, deployed, commit):
