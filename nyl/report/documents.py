@@ -12,6 +12,7 @@ from msgspec import Struct, to_builtins
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import map_commands
 from nyl.core.structs import replace
 from nyl.engine.model.results import (
     PRUNE,
@@ -210,7 +211,9 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
     if kind is ReportKind.RECONCILE:
         document["driftRepaired"] = list(section.drift_repaired)
     if section.promotions:
-        paths = [replace(path, command=path.command.strip("`")) for path in section.promotions]
+        paths = [
+            replace(path, command=map_commands(path.command, lambda step: step.line)) for path in section.promotions
+        ]
         document["promotions"] = plain_data(paths)
     if section.worktree_source is not None:
         document["worktreeSource"] = dict(section.worktree_source)

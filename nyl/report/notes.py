@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from enum import Enum, auto
 
 from nyl.core.diagnostics import Diagnostic
-from nyl.core.sentences import Sentence
+from nyl.core.sentences import Clauses, Sentence, clauses_of, parts_of
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Finding, Result, UnitReport, UnitState
-from nyl.engine.model.stops import Cause
+from nyl.engine.model.stops import NEW_DIGEST, Cause
 from nyl.report.findings import is_denied, pointer_to
 from nyl.report.reasons import changes_text, detail_text, reason_text, removal_text, reworded
 
@@ -121,10 +121,17 @@ def _complete_reasons(unit: UnitReport) -> list[str]:
         changed = len(unit.explanation.fields) + len(unit.explanation.files)
         if changed:
             notes.append(f"{changed} of its own inputs changed")
+    if unit.change_digest:
+        # The digest follows the unit's plan, so the row does not repeat it.
+        unit = replace(unit, reason=_without_digest(unit.reason), detail=_without_digest(unit.detail))
     notes.append(reason_text(_without_values(unit)) or _default_reason(unit))
     if unit.category and not is_denied(unit):
         notes.append(f"{unit.category} failure")
     return notes
+
+
+def _without_digest(text: str) -> str:
+    return Clauses(*(clause for clause in clauses_of(text) if NEW_DIGEST not in parts_of(clause)))
 
 
 def _without_values(unit: UnitReport) -> UnitReport:

@@ -7,6 +7,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
+from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import (
     Action,
@@ -15,6 +16,7 @@ from nyl.engine.model.results import (
     Leaving,
     LeavingEffect,
     LeavingReason,
+    PromotionStatus,
     Report,
     ReportKind,
     Result,
@@ -165,3 +167,10 @@ def test_a_plan_that_would_do_something_is_distinguished_from_one_that_would_not
     assert changes(Action.NONE, Action.EXECUTE)
     assert changes(Action.TEARDOWN)
     assert not changes(Action.NONE, Action.BLOCKED, Action.HELD, Action.AWAIT_APPROVAL)
+
+
+def test_a_promotions_command_is_reported_as_it_is_typed() -> None:
+    path = PromotionStatus("release", "staging", command=Sentence(command("promote", path="release")))
+    report = Report(ReportKind.STATUS, (replace(section(), promotions=(path,)),))
+    [reported] = json.loads(json_text(report_document(report)))["environments"]["dev"]["promotions"]
+    assert reported["command"] == "nyl promote release"

@@ -29,7 +29,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.execution_key import execution_key
-from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change
+from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change, with_new_digest
 from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.project.loading.environments import other_preview
 from nyl.project.secrets import SecretsProvider
@@ -510,7 +510,7 @@ def apply_within(
     outcome = apply()
     if not isinstance(outcome, AwaitingApproval):
         return outcome
-    return LimitExceeded(outcome.digest, f"its plan changed after it was checked; the new digest is {outcome.digest}")
+    return LimitExceeded(outcome.digest, with_new_digest("its plan changed after it was checked", outcome.digest))
 
 
 def _is_tool_failure(outcome: object) -> bool:

@@ -10,6 +10,7 @@ from nyl.core.sentences import Phrase
 NO_RECEIPT = Phrase("no receipt", "not deployed yet")
 NOT_EVALUATED = Phrase("not evaluated", "`nyl plan` checks its inputs")
 DRIFT = Phrase("drifted")
+NEW_DIGEST = Phrase("the new digest is ")
 INPUTS_CHANGED = Phrase("execution inputs changed", "its inputs changed")
 """Reports name the changed files and values instead, if they know them."""
 END_EXCLUSION = "to deploy the unit, change the setting that excludes it and commit"

@@ -103,11 +103,7 @@ def unchanged_block(outcome: Outcome, *others: Outcome) -> Block | None:
 
 def reported_reason(unit: UnitReport) -> str:
     """Return a unit's reason and details as one string, without the digest, which follows the unit's plan."""
-    notes = row_notes(unit, Medium.MARKDOWN)
-    digest = unit.change_digest
-    if not digest:
-        return notes
-    return "; ".join(clause for clause in notes.split("; ") if digest not in clause)
+    return row_notes(unit, Medium.MARKDOWN)
 
 
 def folded(summary: str, body: str, *, is_open: bool = False) -> str:

@@ -104,15 +104,19 @@ def _validation_error(workdir: Workdir, *, may_lack_files: bool) -> Failed | Non
         mask_variables(workdir)
     # If `init` failed, `validate` still reports the errors that it finds while it loads the module.
     diagnostics = json.loads(workdir.read("validate", "-json").stdout)["diagnostics"]
-    errors = [_describe(each) for each in diagnostics if is_module_error(each, may_lack_files=may_lack_files)]
+    errors = [each for each in diagnostics if is_module_error(each, may_lack_files=may_lack_files)]
     if not errors:
         return None
-    detail = workdir.context.readable("\n\n".join(errors).encode())
-    first = detail.partition("\n")[0].removeprefix("Error: ")
-    return Failed(FailureCategory.START, True, f"the module is invalid: {first}", detail)
+    detail = workdir.context.readable("\n\n".join(map(_describe, errors)).encode())
+    # A provider's summary can have several lines.
+    first = workdir.context.readable(_heading(errors[0]).encode()).partition("\n")[0]
+    return Failed(FailureCategory.START, retryable=True, message=f"the module is invalid: {first}", detail=detail)
 
 
 def _describe(diagnostic: Any) -> str:
+    return f"Error: {_heading(diagnostic)}\n\n{diagnostic.get('detail', '')}".rstrip()
+
+
+def _heading(diagnostic: Any) -> str:
     place = diagnostic["range"]
-    heading = f"Error: {diagnostic['summary']} ({place['filename']} line {place['start']['line']})"
-    return f"{heading}\n\n{diagnostic.get('detail', '')}".rstrip()
+    return f"{diagnostic['summary']} ({place['filename']} line {place['start']['line']})"

@@ -12,6 +12,7 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.core.structs import replace
 from nyl.engine.model.events import UnitEnded, UnitStarted, WaveStarted
 from nyl.engine.prepare.units import CheckedUnit
+from nyl.report.markdown.listings import reported_reason
 from nyl.state.model.documents import ConditionState, Data, DesiredUnit
 from nyl.state.model.snapshot import Batch
 from nyl.units.commands.driver import CommandDriver
@@ -345,3 +346,9 @@ def test_fail_fast_starts_nothing_after_a_change_that_was_not_approved() -> None
     ended = estate.run({"a": AwaitingApproval(KEY)}, concurrency=1, fail_fast=True)
     assert results(ended) == {"a": "awaiting-approval", "b": "blocked"}
     assert details(ended)["b"] == "--fail-fast stopped the run after a"
+
+
+def test_a_stopped_unit_keeps_its_digest_in_a_clause_that_a_comment_can_omit() -> None:
+    [row] = Estate(unit("db")).run({"db": AwaitingApproval(KEY)}).shown
+    assert row.detail.endswith(f"the planned change differs from the approved one; the new digest is {KEY}")
+    assert reported_reason(row).endswith("the planned change differs from the approved one")

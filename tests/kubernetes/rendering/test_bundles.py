@@ -156,6 +156,7 @@ def test_yaml_errors_name_the_line_of_the_template(tmp_path: Path) -> None:
     assert problem.code is Code.YAML_INVALID
     assert problem.location is not None
     assert problem.location.line in (8, 9)
+    assert problem.message.startswith(f"{problem.location} is not valid YAML")
 
 
 def test_a_document_that_is_not_an_object_is_reported_with_its_line(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, Explanation, Report, ReportKind, Result, UnitReport, ValueChange
 from nyl.engine.rules.next_steps import execution_step
+from nyl.engine.rules.permissions import with_new_digest
 from nyl.engine.rules.reviewed_plan import new_plan_fix
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import COMMENT_LIMIT, comment_text
@@ -226,7 +227,7 @@ def test_texts_that_differ_between_environments_stay_text(text: str) -> None:
 
 def test_a_waiting_units_row_leaves_its_digest_to_the_details() -> None:
     digest = f"sha256:{'a' * 64}"
-    detail = f"it would replace a disk; the new digest is {digest}"
+    detail = with_new_digest("it would replace a disk", digest)
     waiting = unit("db", Result.AWAITING_APPROVAL, detail=detail, change_digest=digest, stop=PLAN_APPROVAL)
     text = comment_text(reconciled(waiting), CONTEXT)
     assert "| it would replace a disk |" in text
