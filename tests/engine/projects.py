@@ -128,9 +128,11 @@ def reconciled(world: World, *environments: str, **request: Any) -> Report:
     return reconcile(where, wanted)
 
 
-def planned(world: World, *environments: str, proposal: Proposal | None = None, **request: Any) -> Report:
+def planned(
+    world: World, *environments: str, proposal: Proposal | None = None, override: str | None = None, **request: Any
+) -> Report:
     """A plan of some environments, `dev` by default."""
-    source = SourceChoice(proposal=proposal)
+    source = SourceChoice(override, proposal=proposal)
     return plan(workspace(world), PlanRequest(Selection(environments or ("dev",)), source=source, **request))
 
 
