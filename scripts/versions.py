@@ -11,6 +11,7 @@ COMMITS = {
     "0.6.0": "abf23e586d64f86b7c8a975161dee46962bff1d5",
     "0.7.0": "bd77ceab60bea8546d4a9aa6242730d9909b3506",
     "0.8.0": "9d59b77ea84a7872beb39a56c802f4b29e452130",
+    "0.9.0": "9d95a52ca5dbc381edc0bdb5c9984efbb8545bbe",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""
