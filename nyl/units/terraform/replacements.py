@@ -8,6 +8,8 @@ from typing import Any
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 ROUTINE_REPLACEMENTS = "routineReplacements"
+SCRIPT_TYPES = frozenset({"null_resource", "terraform_data"})
+"""These exist only in the state. Replacing one runs its provisioners, which can do anything."""
 
 _MODULE = r'module\.[^.\[]+(?:\[(?:\d+|"(?:[^"\\]|\\.)*")\])?\.'
 _TYPE = re.compile(rf"(?:{_MODULE})*([^.]*)")
