@@ -21,6 +21,7 @@ from nyl.github.client import Access, Asked, GitHub, token_of
 from nyl.github.context import WORKFLOW_DISPATCH, ActionsContext
 
 _APPROVED = "approved"
+_WAIT_TIMER = "github-actions[bot]"
 _TIMEOUT_SECONDS = 30.0
 _READ_HISTORY = Asked("read the run's review history", "actions: read")
 
@@ -119,6 +120,11 @@ def reviewers(history: Iterable[Review], environment: str, attempt: int) -> Revi
 def is_reviewed(history: Iterable[Review], environment: str) -> bool:
     """Return whether a person approved the environment. Wait timers and protection rules approve as bots."""
     return any(not (review.user or "").endswith("[bot]") for review in _approvals(history, environment))
+
+
+def is_unattended(history: Iterable[Review]) -> bool:
+    """Return whether no job of the run was reviewed. An app may approve for a person, but a wait timer does not."""
+    return all(review.user == _WAIT_TIMER for review in history)
 
 
 @renamed(told="payload")

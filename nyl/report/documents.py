@@ -210,6 +210,8 @@ def _environment(section: EnvironmentReport, kind: ReportKind) -> Document:
         document["details"] = dict(section.details)
     if kind is ReportKind.RECONCILE:
         document["driftRepaired"] = list(section.drift_repaired)
+        if section.exit is Exit.WAITING and section.without_waiting_repairs().exit is Exit.OK:
+            document["onlyDriftWaits"] = [unit.unit for unit in section.units if unit.only_drift_waits]
     if section.promotions:
         paths = [
             replace(path, command=map_commands(path.command, lambda step: step.line)) for path in section.promotions
@@ -247,6 +249,8 @@ def _unit(unit: UnitReport) -> Document:
             "cause": unit.cause,
             "suspect": (unit.stop is not None and unit.stop.is_suspect) or None,
             "planMayVary": (unit.stop is not None and unit.stop.plan_may_vary) or None,
+            "outlineDigest": (unit.stop is not None and unit.stop.outline_digest) or None,
+            "differingAttributes": (unit.stop is not None and list(unit.stop.differing_attributes)) or None,
             "movedFrom": unit.moved_from,
             "executionKey": unit.execution_key,
             "outputs": unit.outputs,

@@ -3,17 +3,20 @@
 A person has seen a change as the run's reviewer, by approving its digest, or in the plan comment of a merged pull
 request. `engine/rules/comment_approvals.py` decides which comments count.
 
+With `compare-values: if-reviewed`, a run without any review compares only the outlines in its plan file.
+
 A failed lookup only produces a warning. It covers no change, so the affected units wait.
 """
 
 import dataclasses
 from collections.abc import Iterator, Mapping
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from nyl.cli.action.inputs import ActionInputs, allows_teardown, is_manual, planned_units
+from nyl.cli.action.inputs import ActionInputs, CompareValues, allows_teardown, is_manual, planned_units
 from nyl.cli.action.merged_comments import MergedPlans
 from nyl.cli.action.session import api_client, open_workspace
 from nyl.cli.shared.output import diagnose
@@ -28,7 +31,7 @@ from nyl.engine.rules.permissions import guarded
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.github.actions import workflow_command
 from nyl.github.context import ActionsContext
-from nyl.github.reviews import is_reviewed, review_history
+from nyl.github.reviews import Review, is_reviewed, is_unattended, review_history
 from nyl.report.markdown.plan_record import replacement_targets
 from nyl.report.markdown.workflow_approvals import approval_digest
 from nyl.report.terminal import one_line
@@ -43,9 +46,10 @@ def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> Acti
     planned = planned_units(inputs).get(environment, {}) if inputs.plan_file else {}
     inputs, shown = _with_digests(inputs, planned)
     wanted = {unit: change for unit, change in _destructions(planned) if unit not in shown}
+    reviews = cache(partial(_reviews, inputs, process))
     # With a plan file, a destruction that it does not list waits in any case.
     if wanted or not inputs.plan_file or any(map(is_manual, planned.values())):
-        if has_reviewer(inputs, process):
+        if is_reviewed(reviews() or (), environment):
             write_out(f"A reviewer approved this run for {environment}.\n")
             return dataclasses.replace(inputs, is_reviewed=True)
         if inputs.is_deploy:
@@ -53,7 +57,12 @@ def with_review(inputs: ActionInputs, file: Path, process: Surroundings) -> Acti
             shown |= {unit: destruction.stateless() for unit, destruction in wanted.items()}
         elif wanted:
             shown |= _from_comments(inputs, wanted, process)
-    file.write_bytes(msgspec.json.encode({"environments": {environment: {"units": shown}}}))
+    section: dict[str, object] = {"units": shown}
+    has_values = any(entry.get("resourceValues") for entry in planned.values())
+    if has_values and inputs.compare_values is CompareValues.IF_REVIEWED:
+        history = reviews()
+        section["unattended"] = history is not None and is_unattended(history)
+    file.write_bytes(msgspec.json.encode({"environments": {environment: section}}))
     return dataclasses.replace(inputs, arguments=(f"--shown={file}", *inputs.arguments))
 
 
@@ -112,14 +121,19 @@ def _destructions(planned: _Planned) -> Iterator[tuple[str, Destruction]]:
 
 def has_reviewer(inputs: ActionInputs, process: Surroundings) -> bool:
     """Return whether a person approved the run for the step's environment. A failed lookup only warns."""
+    return is_reviewed(_reviews(inputs, process) or (), inputs.environments[0])
+
+
+def _reviews(inputs: ActionInputs, process: Surroundings) -> list[Review] | None:
+    """Return the run's reviews, or None if they are unknown."""
     try:
         context = ActionsContext.from_environ(process.environ)
         if context is None:
-            return False
-        return is_reviewed(review_history(api_client(inputs.token, context, process), context), inputs.environments[0])
+            return None
+        return review_history(api_client(inputs.token, context, process), context)
     except Exception as error:
         _warn("whether a reviewer approved this run", error)
-        return False
+        return None
 
 
 def _warn(subject: str, error: Exception) -> None:

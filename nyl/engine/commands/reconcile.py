@@ -75,6 +75,7 @@ def _environment_options(
     shown = None
     if request.shown:
         shown = read_shown_files(request.shown)
+        plans = {name: replace(plan, is_unattended=name in shown.unattended) for name, plan in plans.items()}
     choice = request.approval
     copied = workspace.environ.get(COPIED_DIGESTS, "")
     approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied)
@@ -87,7 +88,7 @@ def _environment_options(
             approvals=approvals[name],
             approver=approvers.get(name),
             plan=plans.get(name),
-            shown=None if shown is None else shown.get(name, {}),
+            shown=None if shown is None else shown.consents.get(name, {}),
         )
         for name in order
     }

@@ -18,6 +18,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.masking import RunnerValues, tool_masker
 from nyl.core.process.cancellation import Job, WorkerPool
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.execution.claims import ClaimGuard
 from nyl.engine.model.events import OutputEnded, UnitOutput
 from nyl.engine.model.stops import Stop
@@ -29,7 +30,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.units import CheckedUnit
 from nyl.engine.prepare.workspace import project_secrets
 from nyl.engine.rules.execution_key import execution_key
-from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change, with_new_digest
+from nyl.engine.rules.permissions import LimitExceeded, Permission, check_change, differing_attributes, with_new_digest
 from nyl.engine.rules.reviewed_plan import AllowedChange, as_permission
 from nyl.project.loading.environments import other_preview
 from nyl.project.secrets import SecretsProvider
@@ -46,7 +47,9 @@ from nyl.units.outcomes import (
     Outcome,
     Planned,
     PlanOutcome,
+    Removed,
     ResourceChange,
+    Succeeded,
     TeardownOutcome,
     Uncertain,
     Unknown,
@@ -502,7 +505,7 @@ def apply_within(
     if isinstance(objection, Failed):
         return objection
     if objection is not None:
-        return _exceeded(objection, planned)
+        return _exceeded(objection, planned, context)
     # Files that the plan left behind must not affect the execution.
     if failed := reset_checkout(context):
         return replace(failed, started=False)
@@ -545,19 +548,23 @@ def _apply_confirmed(
     if not is_limited:
         return apply()
     stops: list[LimitExceeded] = []
+    permitted: list[Planned] = []
 
     def check(submitted: Planned, text: Callable[[], str] | None) -> Failed | AwaitingApproval | None:
         planned = checked_plan(unit, context, lambda: submitted)
         if isinstance(planned, Failed):
             return replace(planned, started=False)
         objection = _objection(permission, planned, context, policies)
+        if objection is None:
+            permitted.append(planned)
+            _log_other_values(planned, permission, context)
         if not isinstance(objection, Stop):
             return objection
         # The plan's text is rendered only now, for the person who has to approve it.
         described: PlanOutcome = planned
         if text:
             described = checked_plan(unit, context, lambda: replace(submitted, text=text()))
-        stops.append(_exceeded(objection, described if isinstance(described, Planned) else planned))
+        stops.append(_exceeded(objection, described if isinstance(described, Planned) else planned, context))
         return AwaitingApproval(planned.digest)
 
     context.check_plan = check
@@ -565,6 +572,8 @@ def _apply_confirmed(
     if stops and isinstance(outcome, AwaitingApproval):
         # The driver passes on only the digest. The report also needs the reason and the plan.
         return stops[-1]
+    if isinstance(outcome, Succeeded | Removed) and any(map(permission.is_by_outline, permitted)):
+        return replace(outcome, by_outline=True)
     return outcome
 
 
@@ -574,11 +583,24 @@ def _objection(
     """Return the failure or the stop that keeps a plan from being applied."""
     if policies is None:
         return check_change(planned, permission, ())
-    results = policies.enforce(planned, context, waives=permission.waives_policies(planned))
+    results = policies.enforce(planned, context, permission)
     if isinstance(results, Failed):
         return results
     return check_change(planned, permission, results)
 
 
-def _exceeded(stop: Stop, planned: Planned) -> LimitExceeded:
-    return LimitExceeded(planned.digest, stop.text, replace(planned, document=None), stop.cause, stop.plan_may_vary)
+def _log_other_values(planned: Planned, permission: Permission, context: UnitContext) -> None:
+    if attributes := differing_attributes(planned, permission.ceiling):
+        context.sink(context.masker.mask(f"nyl: these values differ from the earlier plan: {enumerated(attributes)}"))
+
+
+def _exceeded(stop: Stop, planned: Planned, context: UnitContext) -> LimitExceeded:
+    return LimitExceeded(
+        planned.digest,
+        stop.text,
+        replace(planned, document=None),
+        stop.cause,
+        stop.plan_may_vary,
+        stop.outline_digest,
+        tuple(map(context.masker.mask, stop.differing_attributes)),  # a map's key can be a secret
+    )

@@ -15,6 +15,7 @@ from nyl.engine.prepare.content import MAIN
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.policies import PolicyVersion, admission_error
 from nyl.engine.prepare.workspace import project_secrets
+from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.policies import denial, policy_warnings, with_waivers
 from nyl.project.resources import Environment
 from nyl.units.admission import Admitted, admit_unit
@@ -43,11 +44,13 @@ class PolicyCheck(Struct, frozen=True):
         """Check a plan that will not be applied. A policy without its credentials is skipped."""
         return self._run(planned, context, PolicyOutcome.SKIPPED)
 
-    def enforce(self, planned: Planned, context: UnitContext, *, waives: bool) -> Failed | tuple[PolicyResult, ...]:
+    def enforce(
+        self, planned: Planned, context: UnitContext, permission: Permission
+    ) -> Failed | tuple[PolicyResult, ...]:
         """Check the plan that is about to be applied. Return the results, unless a policy denies the plan."""
         if failed := self._run(planned, context, PolicyOutcome.FAIL):
             return failed
-        if waives:
+        if permission.waives_policies(planned, self.results[self.unit]):
             self.results[self.unit] = with_waivers(self.results[self.unit])
         results = self.results[self.unit]
         context.warnings.extend(policy_warnings(self.environment.name, self.unit, results))

@@ -42,7 +42,7 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.snapshot import former_names
-from nyl.units.outcomes import Failed, FailureCategory, Succeeded, Uncertain
+from nyl.units.outcomes import Failed, FailureCategory, Removed, Succeeded, Uncertain
 
 
 class RunFacts(Struct, frozen=True):
@@ -290,6 +290,15 @@ def approval_of(facts: RunFacts, decision: Decision) -> Data | None:
     return facts.approver.record(decision.approval.digest)
 
 
+def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
+    """Like `approval_of`, but also record whether the approval covered only the plan's outline."""
+    record = approval_of(facts, ended.started.decision)
+    by_outline = isinstance(ended.outcome, Succeeded | Removed) and ended.outcome.by_outline
+    if record is None or not by_outline:
+        return record
+    return {**record, "outline": True}
+
+
 def approvals_of(facts: RunFacts, decisions: Mapping[str, Decision]) -> dict[str, Data]:
     """Return the approval records by unit."""
     records = {name: approval_of(facts, decision) for name, decision in decisions.items()}
@@ -303,7 +312,7 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
     """
     repaired = list(drift_repaired(ended))
     forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
-    own = approvals_of(facts, {name: result.started.decision for name, result in ended.items()})
+    own = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
     approvals = dict(sorted({**inherited, **own}.items()))
     details: dict[str, object] = {}
     if repaired:

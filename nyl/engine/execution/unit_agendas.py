@@ -15,11 +15,11 @@ from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unbl
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.records import (
     RunFacts,
-    approval_of,
     changes_of,
     condition_checkpoint,
     desired_document,
     receipt_checkpoint,
+    used_approval,
     with_secret_ranges,
 )
 from nyl.engine.prepare.recorded_units import RecordedUnit
@@ -210,7 +210,7 @@ class Executions(Struct, frozen=True):
 
     def _success(self, ended: Ended, outcome: Succeeded) -> Checkpoint:
         started = ended.started
-        approval = approval_of(self.facts, started.decision)
+        approval = used_approval(self.facts, ended)
         result = receipt_checkpoint(
             self.facts, started.unit, started.document, outcome, ended.began_at, ended.ended_at, approval
         )

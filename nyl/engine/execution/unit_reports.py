@@ -38,6 +38,7 @@ from nyl.engine.rules.holds import (
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import retry_command, unchanged_command
 from nyl.project.resources import EnvironmentSource
+from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import Condition, ConditionState, DesiredUnit, ObservedUnit
 from nyl.units.driver import RecoveryPolicy
 from nyl.units.outcomes import Failed, FailureCategory, Succeeded, Uncertain
@@ -214,6 +215,8 @@ def with_stopped_plan(report: UnitReport, ledger: Ledger) -> UnitReport:
     if plan:
         report = replace(report, changes=plan.text, change_sections=plan.sections)
         report = replace(report, resources=plan.resources, destructions=plan.destructions)
+    if stopped and report.stop:
+        report = replace(report, stop=stopped.with_outline(report.stop))
     return replace(report, change_digest=ledger.replanned.get(report.unit))
 
 
@@ -367,6 +370,8 @@ def _recorded_report(
         changed=changes_of(unit, resolution, ledger),
         location=unit.rendered.location,
         stop=_stop_of(unit, resolution, ledger),
+        # A drifted unit's tests are neither repeated nor enforced, so one that has tests must stop the later stages.
+        only_drift_waits=resolution.decision.awaits_drift_repair and not declared_names(unit.rendered.spec),
     )
 
 

@@ -29,6 +29,11 @@ class PolicyResult(Struct, frozen=True):
     origin: str = "the checkout"
     """The role of `commit`, such as "the base branch". Used only for text."""
 
+    @property
+    def needs_waiver(self) -> bool:
+        """Whether this is a failed `approval` policy, even if it has been waived."""
+        return self.result is PolicyOutcome.WAIVED or self.fails(Enforcement.APPROVAL)
+
     def fails(self, enforcement: Enforcement) -> bool:
         """Return whether the policy has this enforcement and failed."""
         return self.result is PolicyOutcome.FAIL and self.enforcement is enforcement

@@ -118,7 +118,11 @@ class Stop(Struct, frozen=True):
     is_suspect: bool = False
     """For a plan that awaits approval, whether a hold could only keep a broken version."""
     plan_may_vary: bool = False
-    """Whether a value that differs in each job could explain the stop. No approval would then lift it."""
+    """Whether a value that differs in each job could explain the stop."""
+    outline_digest: str = ""
+    """If so, the digest that approves the same changes with any values."""
+    differing_attributes: tuple[str, ...] = ()
+    """With that digest, the attributes whose new values differ from those in the plan file."""
     has_drift: bool = False
     """For a held unit, whether the hold keeps a change that was made outside nyl."""
     has_rejected_state: bool = False

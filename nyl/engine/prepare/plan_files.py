@@ -1,7 +1,7 @@
 """Read the output of `nyl plan -o json` for `nyl reconcile --plan`, `--shown` and the Action."""
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Literal, TypeVar
@@ -45,10 +45,20 @@ class _Document(Struct, frozen=True, rename="camel"):
 
 class _ShownSection(Struct, frozen=True):
     units: Mapping[str, ShownUnit] = {}
+    unattended: bool = False
 
 
 class _ShownDocument(Struct, frozen=True):
     environments: Mapping[str, _ShownSection]
+
+
+class ShownPlans(Struct, frozen=True):
+    """The contents of the `--shown` files."""
+
+    consents: Mapping[str, Mapping[str, Sequence[Consent]]]
+    """The changes that a person saw, by environment and unit."""
+    unattended: frozenset[str]
+    """The environments for which the Action found that no person saw the `--plan` file."""
 
 
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
@@ -84,16 +94,19 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
     return bytes(content), f"sha256:{digest.hexdigest()}"
 
 
-def read_shown_files(files: Iterable[Path]) -> dict[str, dict[str, list[Consent]]]:
-    """Return the changes in several plans, by environment and unit. Raises NYL-USAGE."""
+def read_shown_files(files: Iterable[Path]) -> ShownPlans:
+    """Combine the changes in several plans. Raises NYL-USAGE."""
+    unattended = set[str]()
     shown: dict[str, dict[str, list[Consent]]] = {}
     for file in files:
         document, _ = _decode(file, _ShownDocument, "pass the output of `nyl plan --preview -o json` to --shown")
         for environment, section in document.environments.items():
+            if section.unattended:
+                unattended.add(environment)
             units = shown.setdefault(environment, {})
             for name, unit in section.units.items():
                 units.setdefault(name, []).append(unit.consent)
-    return shown
+    return ShownPlans(shown, frozenset(unattended))
 
 
 def _invalid(file: Path, problem: str, fix: str) -> NylError:

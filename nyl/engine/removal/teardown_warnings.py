@@ -20,7 +20,7 @@ from nyl.engine.rules.conditions import preview_retry
 from nyl.engine.rules.declarations import policy_of
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.lifecycle import Kind, abandon_command, is_in_progress, is_permitted, is_tombstone
-from nyl.engine.rules.next_steps import allowing_command, is_preview_step, teardown_step
+from nyl.engine.rules.next_steps import allowing_command, is_preview_step, teardown_step, varying_plan_advice
 from nyl.engine.rules.teardown import TeardownDecision, TeardownStatus, how_to_keep, owned_kinds
 from nyl.project.units import SCRIPT_KIND, DeletionPolicy
 from nyl.state.model.documents import DeletionIntent, DeletionReason, DesiredUnit, LifecycleState, ObservedUnit
@@ -295,6 +295,8 @@ def _waits(deletions: Deletions, document: DesiredUnit, stop: Stop, request: Com
             stopped = deletions.ledger.stopped.get(unit)
             shown = stopped.digest if stopped and stopped.planned else None
             fix = teardown_step(environment, unit, stop, shown, request)
+            if stopped:
+                fix = Clauses(fix, varying_plan_advice(stopped.stop))
     return Diagnostic(_WAITS[decision.status], message, fix, Severity.WARNING, environment, unit)
 
 

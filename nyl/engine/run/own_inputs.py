@@ -141,8 +141,6 @@ class OwnInputs(Struct, frozen=True):
         self, plan: ReviewedPlan, unit: CheckedUnit, key: str, references: Mapping[str, Any] | None = None
     ) -> ReviewDecision:
         """Compare a unit that is about to run with the reviewed plan."""
-        approval = unit.rendered.approval
-        binds_plan = approval is not None and approval.bind is ApprovalBinding.PLAN
         return review_execution(
             plan.units.get(unit.name),
             unit.rendered.kind,
@@ -151,8 +149,14 @@ class OwnInputs(Struct, frozen=True):
             reports_digest=unit.reports_digest,
             spec_digest=digest(self.promotions.spec(unit)),
             references=references,
-            accepts_key=unit.is_script and not binds_plan,
+            accepts_key=unit.is_script and not binds_plan(unit),
         )
+
+
+def binds_plan(unit: CheckedUnit) -> bool:
+    """Return whether a unit's approval has `bind: plan`."""
+    approval = unit.rendered.approval
+    return approval is not None and approval.bind is ApprovalBinding.PLAN
 
 
 def own_inputs(

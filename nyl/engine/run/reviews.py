@@ -23,11 +23,12 @@ from nyl.engine.rules.reviewed_plan import (
     ReviewDecision,
     ReviewedPlan,
     after_producers,
+    by_outline,
     limit_teardown_to_shown,
     review_deletion,
 )
 from nyl.engine.run.newer_tip import NewerTip
-from nyl.engine.run.own_inputs import OwnInputs
+from nyl.engine.run.own_inputs import OwnInputs, binds_plan
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Receipt
 from nyl.units.driver import Capability
@@ -51,8 +52,12 @@ class Reviews(Struct, frozen=True):
         """Review a unit that is about to run."""
         review = ReviewDecision()
         if self.plan:
+            entry = self.plan.units.get(unit.name)
+            producers = self.producers(unit)
             review = self.own.review(self.plan, unit, key, references)
-            review = after_producers(review, self.plan.units.get(unit.name), self.producers(unit))
+            review = after_producers(review, entry, producers)
+            if self.plan.is_unattended and is_terraform(unit.rendered):
+                review = by_outline(review, entry, key, producers, binds_plan=binds_plan(unit))
         # The other limits concern the changes in a driver's plan, so they cannot apply to a unit without one.
         if Capability.PLAN not in unit.driver.capabilities(unit.rendered.spec):
             return review

@@ -66,9 +66,9 @@ def result_steps(
     if digests := digests_input(waiting):
         approval = replace(deploy, digests=tuple(digests.split()))
         paragraphs.append(f"Review the plans. To apply them, run {linked_prose(workflow_for(approval, context))}.")
+        paragraphs.append(varying_plan_note(waiting, "id"))
     if any(unit.digest is None for unit in waiting):
         paragraphs.append(f"To plan the units that have no digest yet, run {again}.")
-    paragraphs.append(varying_plan_note(waiting))
     if destroying := [unit.name for unit in waiting if _can_be_held(section["units"][unit.name])]:
         holds = (command("hold", environment, unit=unit, reason=ROLLBACK_REASON) for unit in destroying)
         steps = [linked_prose(workflow_for(hold, context)) for hold in holds]

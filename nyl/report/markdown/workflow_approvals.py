@@ -8,11 +8,12 @@ from msgspec import Struct, convert
 
 from nyl.core.manual import VARYING_PLANS
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.model.results import Action, Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import guarded
 from nyl.report.markdown.budget import MarkdownContext, joined, linked
-from nyl.report.markdown.escape import code, fence, html_code, plan_fence
+from nyl.report.markdown.escape import clipped, code, fence, html_code, plan_fence
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.plan_sections import SectionedPlan
 from nyl.report.markdown.variants import largest_fitting, shortened
@@ -32,6 +33,9 @@ _APPROVABLE = frozenset(
 """A producer that waits for its leaving consumer is approved with it, so that one run tears both down."""
 _MAX_DIGESTS = 25
 """Per environment, so that the instructions fit in the space that a comment reserves."""
+_MAX_OUTLINES = 10
+"""The limit if the units are listed a second time, with their outlines' digests. It also limits their attributes."""
+_LONGEST_ATTRIBUTE = 150
 _SHORTENED_NOTICE = "\n\nSome plans do not fit here in full. They are in the summary of this run's plan job."
 
 
@@ -45,7 +49,8 @@ class WaitingUnit(Struct, frozen=True):
     sections: tuple[PlanSection, ...] = ()
     resources: tuple[ResourceChange, ...] = ()
     is_teardown: bool = False
-    plan_may_vary: bool = False
+    outline_digest: str | None = None
+    differing_attributes: tuple[str, ...] = ()
 
 
 def approval_digest(planned: _Json) -> str | None:
@@ -63,7 +68,12 @@ def waiting_units(results: Mapping[str, _Json], planned: Mapping[str, _Json]) ->
             continue
         # The reconcile's own plan is newer than the plan file's.
         if "changeDigest" in unit:
-            yield WaitingUnit(name, unit["changeDigest"], plan_may_vary="planMayVary" in unit)
+            yield WaitingUnit(
+                name,
+                unit["changeDigest"],
+                outline_digest=unit.get("outlineDigest"),
+                differing_attributes=tuple(unit.get("differingAttributes", ())),
+            )
             continue
         # A teardown that has started needs another approval only if it has a new plan.
         if unit["result"] == Result.TEARING_DOWN:
@@ -92,8 +102,7 @@ def workflow_name(url: str) -> str:
 
 def digests_input(units: Sequence[WaitingUnit]) -> str:
     """Return the value for the workflow's `digests` input."""
-    approvals = [f"{unit.name}={unit.digest}" for unit in units if unit.digest]
-    return " ".join(approvals[:_MAX_DIGESTS])
+    return " ".join(f"{unit.name}={unit.digest}" for unit in _listed(units))
 
 
 def from_branch(context: MarkdownContext, url: str, branch: str) -> str:
@@ -110,22 +119,30 @@ def approval_steps(url: str, environment: str, units: Sequence[WaitingUnit], ori
     parts = [f"### Approve the changes in {code(environment)}"]
     if digests := digests_input(units):
         parts += [f"Review the plans. To apply them, {start} and set `digests` to:", fence(digests)]
-    if sum(unit.digest is not None for unit in units) > _MAX_DIGESTS:
-        parts.append(f"These are the first {_MAX_DIGESTS} units. That run lists the next ones.")
+        parts.append(varying_plan_note(units))
+    listed = len(_listed(units))
+    if sum(unit.digest is not None for unit in units) > listed:
+        parts.append(f"These are the first {listed} units. That run lists the next ones.")
     if any(unit.digest is None for unit in units):
         parts.append(f"To plan and approve the units that have no digest yet, {start} and leave `digests` empty.")
-    return joined([*parts, varying_plan_note(units)])
+    return joined(parts)
 
 
-def varying_plan_note(units: Sequence[WaitingUnit]) -> str:
-    """Return the remedies for a plan that no digest can approve, or '' if no unit may have one."""
-    if not any(unit.plan_may_vary for unit in units):
+def varying_plan_note(units: Sequence[WaitingUnit], field: str = "digests") -> str:
+    """Return the form's `field` for plans whose values differ in each job, or '' if no unit may have one."""
+    varying = [unit for unit in _listed(units) if unit.outline_digest]
+    if not varying:
         return ""
-    return (
-        "**If every run prints a new digest,** remove the value that differs in each job, such as a session's name. "
-        "For Terraform, you can instead set `prepare: 'true'` and `files: ['MODULE/**']`, so that planned values "
-        f"are not compared. See {code(VARYING_PLANS)} in nyl's manual."
-    )
+    differences = (_differences(unit, _MAX_OUTLINES // len(varying)) for unit in varying)
+    outlines = [replace(unit, digest=unit.outline_digest or unit.digest) for unit in units]
+    paragraphs = [
+        "**If a value differs in each job,** such as a build's time, that approval stops again:",
+        "\n".join(differences),
+        f"To accept the same changes **with any values**, set {code(field)} to this instead:",
+        fence(digests_input(outlines)),
+        f"To avoid this step, see {code(VARYING_PLANS)} in nyl's manual.",
+    ]
+    return joined(paragraphs)
 
 
 def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
@@ -149,6 +166,18 @@ def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
     if is_shortened:
         markdown += _SHORTENED_NOTICE
     return f"{markdown}\n"
+
+
+def _listed(units: Sequence[WaitingUnit]) -> list[WaitingUnit]:
+    most = _MAX_OUTLINES if any(unit.outline_digest for unit in units) else _MAX_DIGESTS
+    return [unit for unit in units if unit.digest][:most]
+
+
+def _differences(unit: WaitingUnit, most: int) -> str:
+    attributes = enumerated((code(clipped(each, _LONGEST_ATTRIBUTE)) for each in unit.differing_attributes), most)
+    if not attributes:
+        return f"- {code(unit.name)} has another digest than before. Compare its plan with the earlier one."
+    return f"- {code(unit.name)} differs from this run's earlier plan in {attributes}."
 
 
 def _as_planned(name: str, entry: _Json) -> WaitingUnit:

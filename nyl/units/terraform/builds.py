@@ -68,6 +68,8 @@ def without_built_values(planned: Planned, document: Any, unit: ResolvedUnit, ke
         digest=digest([key, variables, *map(str, resources)]),
         values={change.address: variables for change in resources},
         outputs=_unchanged(planned.outputs or {}, document),
+        outline="",
+        former_digest="",
     )
 
 
