@@ -296,9 +296,9 @@ def _rejection(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError | None = None
 ) -> TerraformError:
     """Back up the state that the backend rejected, and return the error for it."""
-    is_masked = mask_rejected_state(workdir)
+    mask_rejected_state(workdir)
     recorded = plan.prior_state.addresses if plan.prior_state else ()
-    resources = list(unrecorded_resources(messages.creations, recorded, shows_ids=is_masked))
+    resources = list(unrecorded_resources(messages.creations, recorded))
     message = f"{workdir.binary.program} apply could not write the state to its backend"
     detail = messages.failure_report()
     if messages.backend_error:

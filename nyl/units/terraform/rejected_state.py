@@ -1,12 +1,14 @@
 """Rescue the state that an apply could not write to its backend, and list the resources that only it records.
 
 The backup contains secrets, so it never leaves the machine, and is lost with a CI runner. The error therefore has the
-addresses and IDs that an import needs.
+addresses that an import needs. It is published in comments and in Git, so the IDs stay in the log: the ID of a resource
+such as `random_id` is its secret, and the state does not mark it as sensitive.
 """
 
 import json
 import shlex
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from nyl.units.context import keep
@@ -56,19 +58,14 @@ def back_up_rejected_state(workdir: Workdir) -> str:
     return f"only the machine that ran it has a backup, which `{push}` uploads while the unit is held"
 
 
-def mask_rejected_state(workdir: Workdir) -> bool:
-    """Mask the state's sensitive values. Return False if they are unknown, as in an encrypted state."""
-    try:
+def mask_rejected_state(workdir: Workdir) -> None:
+    """Mask the state's sensitive values, unless it is unreadable or encrypted."""
+    with suppress(OSError, ValueError, AttributeError, TypeError):
         state = json.loads((workdir.folder / _ERRORED_STATE).read_bytes())
         mask_state(workdir, state)
-    except (OSError, ValueError, AttributeError, TypeError):
-        return False
-    return "resources" in state
 
 
-def unrecorded_resources(
-    creations: Mapping[str, str | None], recorded: Collection[str], *, shows_ids: bool
-) -> Iterator[str]:
+def unrecorded_resources(creations: Mapping[str, str | None], recorded: Collection[str]) -> Iterator[str]:
     """Describe each of `ApplyMessages.creations`. `recorded` are the addresses in the state before the apply."""
     for address, identifier in sorted(creations.items()):
         if identifier == _NO_ID:
@@ -79,5 +76,5 @@ def unrecorded_resources(
         if identifier is None:
             text += " (unfinished)"
         elif identifier:
-            text += f" with ID `{identifier}`" if shows_ids else " with the ID in the log"
+            text += " with the ID in the log"
         yield text

@@ -28,6 +28,16 @@ resource "restapi_object" "queue" {{
   data     = "{{}}"
 }}
 """
+GENERATED_KEY = """\
+terraform {{
+  backend "http" {{}}
+}}
+resource "random_id" "key" {{ byte_length = 32 }}
+resource "local_sensitive_file" "settings" {{
+  filename = "{settings}"
+  content  = "key=${{random_id.key.id}}"
+}}
+"""
 
 
 @pytest.fixture
@@ -40,6 +50,35 @@ def api():
 def backend():
     with state_server() as server:
         yield server
+
+
+def logged_ids(log):
+    return dict(re.findall(r"(\S+): Creation complete after \w+ \[id=(\S+)\]", log))
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize("kind", ["OpenTofu", pytest.param("Terraform", marks=pytest.mark.long)])
+def test_a_generated_key_appears_only_in_the_log(world, backend, kind):
+    tools.tofu()
+    tools.terraform()
+    tools.providers()
+    settings = world.tmp / "settings"
+    spec = {"source": {"path": "infra"}, "backend": backend.backend("db")}
+    world.write("units/db.yaml", resource("units.gitops.nyl/v1", kind, "db", spec)).environment()
+    world.write("infra/main.tf", GENERATED_KEY.format(settings=settings)).initialise()
+    backend.is_expired = settings.exists
+    reports = {form: world.tmp / form for form in ("markdown", "json")}
+
+    failed = world.nyl(
+        "reconcile", "-e", "dev", *(f"--report={form}:{file}" for form, file in reports.items()), exits=3
+    )
+
+    key = settings.read_text().removeprefix("key=")
+    assert logged_ids(failed.stderr)["random_id.key"] == key
+    history = world.git("-C", str(world.clone("reader")), "log", "--all", "--patch")
+    for published in (history, *(file.read_text() for file in reports.values())):
+        assert "random_id.key" in published
+        assert key not in published
 
 
 @pytest.mark.long
@@ -56,7 +95,7 @@ def test_the_printed_import_leaves_exactly_one_of_each_resource(world, api, back
     comment, document = world.tmp / "comment.md", world.tmp / "report.json"
     failed = world.nyl("reconcile", "-e", "dev", f"--report=markdown:{comment}", f"--report=json:{document}", exits=3)
     for report in (failed.stdout + failed.stderr, comment.read_text(), document.read_text()):
-        for fact in ("HTTP error: 403", "ID `object-2`", "ID `object-3`", "-- import"):
+        for fact in ("HTTP error: 403", "with the ID in the log", "-- import"):
             assert fact in " ".join(report.split())
     assert "First import the resources" in comment.read_text()
 
@@ -71,9 +110,10 @@ def test_the_printed_import_leaves_exactly_one_of_each_resource(world, api, back
     later = json.loads(run("reconcile -e dev --output json", exits=3).stdout)["environments"]["dev"]
     [failure] = [each for each in later["diagnostics"] if each["code"] == "NYL-UNIT-FAILED"]
     hold, record, unlock, resume, recover, reconcile = re.findall(r"`nyl ([^`]+)`", failure["fix"])
+    ids = logged_ids(failed.stderr)
     imports = [
-        record.replace("<address>", address).replace("<id>", f"/objects/{identifier}")
-        for address, identifier in re.findall(r"`(\S+)` with ID `(\S+)`", failure["message"])
+        record.replace("<address>", address).replace("<id>", f"/objects/{ids[address]}")
+        for address in re.findall(r"`(\S+)` with the ID in the log", failure["message"])
     ]
     run(hold)
     locked = run(imports[0], exits=3)

@@ -44,7 +44,7 @@ def test_a_failed_apply_records_whether_it_may_have_changed_resources(tmp_path, 
     assert raised.value.with_effect.started is started
 
 
-CREATED = {"type": "apply_complete", "@message": "Creation complete", "hook": BOX | {"id_value": "box-4711"}}
+CREATED = {"type": "apply_complete", "@message": "Complete [id=box-4711]", "hook": BOX | {"id_value": "box-4711"}}
 STATE = {"resources": []}
 
 
@@ -63,27 +63,33 @@ def rejected(tmp_path, messages=(CREATED,), state=STATE, ending="exit 1", **plan
 @pytest.mark.parametrize(
     ("case", "note"),
     [
-        ({}, "with ID `box-4711`"),
+        ({}, "with the ID in the log"),
         ({"messages": [ERRORED]}, "(unfinished)"),
         (
             {"prior_state": PriorState("a", 1, addresses=frozenset({"terraform_data.box"}))},
-            "(replacement) with ID `box-4711`",
+            "(replacement) with the ID in the log",
         ),
-        ({"state": STATE | {"outputs": {"key": {"value": "box-4711", "sensitive": True}}}}, "with ID `***`"),
         ({"state": {"encrypted_data": "AAAA"}}, "with the ID in the log"),
     ],
 )
-def test_a_rejected_state_stops_retries_and_lists_the_new_resources_without_secrets(tmp_path, case, note):
+def test_a_rejected_state_stops_retries_and_lists_the_new_resources_without_ids(tmp_path, case, note):
     failure = rejected(tmp_path, **case)
     assert (failure.category, failure.retryable) == (FailureCategory.BACKEND, False)
     assert f"`terraform_data.box` {note}" in failure.message
     assert f"`terraform_data.box` {note}" in failure.detail
+    assert "box-4711" not in failure.full_message
+
+
+def test_the_sensitive_values_of_a_rejected_state_are_masked_in_its_errors(tmp_path):
+    state = STATE | {"outputs": {"key": {"value": "hunter2222", "sensitive": True}}}
+    assert "Invalid key ***" in rejected(tmp_path, [error("Invalid key hunter2222")], state).detail
 
 
 def test_an_interrupted_apply_with_a_rejected_state_is_uncertain_and_waits_for_the_import(tmp_path):
     outcome = rejected(tmp_path, ending="kill -KILL $$")
     assert outcome.has_rejected_state
-    assert "with ID `box-4711`" in outcome.reason
+    assert "`terraform_data.box` with the ID in the log" in outcome.reason
+    assert "box-4711" not in outcome.reason
 
 
 def test_a_generated_password_is_not_listed_for_an_import(tmp_path):
