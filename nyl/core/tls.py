@@ -38,16 +38,23 @@ class SystemTrustAdapter(HTTPAdapter):
         conn.ca_certs = None  # Otherwise, each connection would parse the bundle again.
 
     def _context(self, verify: bool | str) -> ssl.SSLContext:
-        import truststore
-
         trusts_system = verify is True or self._always_trusts_system
-        context_class = truststore.SSLContext if trusts_system else ssl.SSLContext
+        context_class = _system_context_class() if trusts_system else ssl.SSLContext
         # Since Python 3.13, the default contexts reject authorities that Git accepts, such as one without a key usage.
         context = context_class(ssl.PROTOCOL_TLS_CLIENT)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.post_handshake_auth = True  # With TLS 1.3, a server can request a client certificate later.
         _load_bundle(context, verify if isinstance(verify, str) else DEFAULT_CA_BUNDLE_PATH)
         return context
+
+
+def _system_context_class() -> type[ssl.SSLContext]:
+    # pip-system-certs replaces the class with pip's copy of truststore. Wrapping that again recurses endlessly.
+    if ssl.SSLContext.__module__ != "ssl":
+        return ssl.SSLContext
+    import truststore
+
+    return truststore.SSLContext
 
 
 def _load_bundle(context: ssl.SSLContext, bundle: str) -> None:

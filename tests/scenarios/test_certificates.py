@@ -1,7 +1,10 @@
 """The certificates that nyl's own HTTP clients accept, through real connections."""
 
 import os
+import shutil
 import ssl
+import subprocess
+import sys
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 import requests
 import trustme
+import truststore
 
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
@@ -192,3 +196,21 @@ def test_the_check_for_macos_passes_only_if_its_command_installs_the_authority(m
     system_trust.main(["sh", "-c", 'cat "$0" >>"$SSL_CERT_FILE"'])
     with pytest.raises(SystemExit, match="rejected"):
         system_trust.main(["true"])
+
+
+def test_certificates_are_verified_after_pip_system_certs_injects_its_own_truststore(machine):
+    shutil.copytree(Path(truststore.__file__).parent, machine.home / "vendored")
+    script = """
+import sys, vendored
+vendored.inject_into_ssl()
+import requests, nyl.core.tls
+session = requests.Session()
+session.mount("https://", nyl.core.tls.SystemTrustAdapter())
+for host in sys.argv[1:]:
+    session.get(f"https://{host}")
+"""
+    with machine.serve(server_context(COMPANY)) as trusted, machine.serve(server_context(UNKNOWN)) as unknown:
+        argv = [sys.executable, "-c", script, trusted.host, unknown.host]
+        client = subprocess.run(argv, cwd=machine.home, capture_output=True, text=True, check=False)
+    assert "CERTIFICATE_VERIFY_FAILED" in client.stderr
+    assert (trusted.authorizations, unknown.authorizations) == ([None], [])
