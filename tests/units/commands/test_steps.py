@@ -183,6 +183,12 @@ def test_drift_details_omit_the_value_before_a_closing_bracket(bench: Bench, end
     assert verify(bench, f"echo '{output}'; exit 2") == Verified(True, "/bin/sh found drift")
 
 
+@pytest.mark.parametrize("ending", ["-", "+", "-\n+", "-    ", "+    #"])
+def test_drift_details_omit_the_value_before_the_end_of_a_diff(bench: Bench, ending: str) -> None:
+    output = f"--- a\n+++ b\n-DB_PASSWORD=example\n{ending}"
+    assert verify(bench, f"echo '{output}'; exit 2") == Verified(True, "/bin/sh found drift")
+
+
 def test_drift_details_are_masked(bench: Bench) -> None:
     bench.context.masker.add("hunter2222")
 
