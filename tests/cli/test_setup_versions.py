@@ -173,9 +173,29 @@ def test_a_tool_is_lacking_only_if_no_runner_or_step_can_provide_it(job: str, st
 
 @pytest.mark.parametrize(
     ("local", "pinned"),
-    [("v3.19.2+g8766e71", "v3.19.2"), ("v4.1.4", "v4.1.4"), ("", "v4.2.0"), ("v3.19", "v4.2.0"), ("v2.17.0", "v4.2.0")],
+    [
+        ("v3.19.2+g8766e71", "v3.19.2"),
+        ("v4.1.4", "v4.1.4"),
+        ("", "v4.2.0"),
+        ("v3.19", "v4.2.0"),
+        ("v2.17.0", "v4.2.0"),
+        ("v3.9.4", "v3.19.0"),
+        ("v3.16.4", "v3.19.0"),
+        ("v3.17.0", "v3.17.0"),
+    ],
 )
-def test_helm_is_pinned_to_the_installed_release(world: World, local: str, pinned: str) -> None:
+def test_helm_is_pinned_to_the_installed_release_if_nyl_supports_it(world: World, local: str, pinned: str) -> None:
     declare_target(world, "dev")
     action = yaml.safe_load(setup_action(workspace(world).worktree, [world.root], helm_version=local))
     assert [step["with"] for step in action["runs"]["steps"] if "with" in step] == [{"version": pinned}]
+
+
+@pytest.mark.slow
+def test_init_prints_the_release_of_helm_that_it_pins(world: World) -> None:
+    helm = world.tmp / "helm"
+    helm.write_text("#!/bin/sh\necho v3.16.4\n")
+    helm.chmod(0o755)
+    world.environ["PATH"] = f"{world.tmp}:{world.environ['PATH']}"
+    declare_target(world, "dev")
+    assert "installs Helm v3.19.0" in world.nyl("init", "--github", "--action", "acme/nyl@v1").stdout
+    assert "Helm" not in world.nyl("init", "--github").stdout
