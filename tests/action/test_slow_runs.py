@@ -10,8 +10,11 @@ from nyl.cli.action.stages import wait_for_runs
 from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
+from tests.support.actions.events import pull_request, push
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
+from tests.support.servers.github_bodies import Pull
+from tests.support.servers.github_server import TOKEN, serve_github
 
 
 @pytest.fixture(autouse=True)
@@ -83,6 +86,18 @@ def test_a_job_waits_longer_only_while_its_commit_is_the_newest(world, next_merg
 def test_a_workflow_without_the_longer_limit_keeps_the_short_one(world):
     with slow_run(world), pytest.raises(NylError, match="after a wait of 30m"):
         wait(world, {}, if_newest=None)
+
+
+@pytest.mark.parametrize(("command", "is_merged"), [("plan", False), ("plan", True), ("wait", True)])
+def test_a_wait_that_gives_up_comments_unless_it_plans_a_pull_request(world, runner, command, is_merged):
+    with serve_github() as server, slow_run(world):
+        sha = world.git("rev-parse", "HEAD")
+        server.pulls = [Pull(head_sha=sha, merge_sha=sha, state="closed" if is_merged else "open")]
+        job = runner(push(sha) if is_merged else pull_request(sha, head=sha), api=server.address)
+        run = job.run_action(token=TOKEN, command=command, environment="dev", comment="always", wait_for_runs="1s")
+    assert run.failed
+    assert "after a wait of" in run.text
+    assert bool(server.comments) is is_merged
 
 
 @contextmanager
