@@ -31,7 +31,8 @@ def test_a_plan_is_shown_only_for_drift_a_preview_or_an_approval(either: Module,
     assert commands(either.applied) == ["init", "plan", "apply"]
     assert commands(either.check) == ["init", "plan"]
     assert commands(lambda: either.planned(size=2)) == ["init", "plan", "show"]
-    assert commands(either.check) == ["init", "plan", "show"]
+    # Only a `terraform_data` has drifted, so a second plan checks whether its value differs every time.
+    assert commands(either.check) == ["init", "plan", "show", "plan", "show"]
     assert commands(lambda: either.apply("sha256:outdated")) == ["init", "plan", "show"]
 
 
