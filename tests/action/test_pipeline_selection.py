@@ -88,6 +88,17 @@ def test_a_merge_deploys_earlier_work_unless_its_job_is_unfinished(world, step, 
     assert step.merge() == ({"a"} if state == "success" else set())
 
 
+def test_a_waiting_drift_repair_does_not_select_its_pipeline(world, step):
+    team_environment(world, "a", "staging", driftRepair="manual")
+    release(world, "a", "v1", verify=["sh", "-c", "exit 2"]).commit()
+    world.reconcile("-e", "a-staging", "-e", "a-prod")
+    world.nyl("verify", "-e", "a-staging", exits=3)
+    assert (step.merge(), step.outputs["omitted-pipelines"]) == (set(), "")
+    world.unit("banner", labels={"team": "a"}).commit()
+    world.reconcile("-e", "a-prod")
+    assert step.merge() == {"a"}
+
+
 def test_without_an_answer_from_github_a_pipeline_is_included(world, step):
     release(world, "a", "v2").commit()
     step.api.deployment("a-staging", "waiting")

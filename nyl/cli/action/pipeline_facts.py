@@ -81,8 +81,13 @@ def read_progress(workspace: Workspace, names: Sequence[str], last_job: LastJob)
 
 
 def _is_up_to_date(section: EnvironmentReport) -> bool:
-    """Decide like the output `up-to-date`, with which a stage skips its job."""
-    return written_report(report_document(Report(ReportKind.PLAN, (section,)))).up_to_date
+    """Decide like the output `up-to-date`, with which a stage skips its job, but ignore waiting drift repairs.
+
+    Such a repair is for the pipeline's own team to start. Otherwise, every team's merge would request its reviewers.
+    """
+    # The hints only repeat that a unit waits, which the remaining units' actions show too.
+    rest = replace(section.without_waiting_repairs(), exit_hints=())
+    return written_report(report_document(Report(ReportKind.PLAN, (rest,)))).up_to_date
 
 
 def _recorded_stall(invocation: Invocation, section: EnvironmentReport, *, is_behind: bool) -> StallCause | None:

@@ -99,6 +99,13 @@ class Decision(Struct, frozen=True):
     """Why the unit does not run although it has work."""
 
     @property
+    def awaits_drift_repair(self) -> bool:
+        """Whether the unit's only work is a drift repair, which does not start."""
+        if self.forced or self.repaired:
+            return False
+        return self.drifted and self.status in (DecisionStatus.DRIFTED, DecisionStatus.AWAITING_APPROVAL)
+
+    @property
     def readable(self) -> bool:
         """Whether the receipt is current, so that consumers may read it even if the unit has pending work."""
         if self.status is DecisionStatus.AWAITING_APPROVAL:

@@ -31,6 +31,9 @@ GUARDS: dict[str, str] = {
     "run/reviews": "",
     "run/own_inputs": "",
     "run/newer_tip": "warnings",
+    # Drift
+    "cli/action/waiting_repairs": "",
+    "units/terraform/reruns": "",
     # Promotions
     "rules/versions": "",
     "rules/attestations": "driver_retest_commands retest_step preview_retest rerun_advice describe_unmet unmet_remedy",

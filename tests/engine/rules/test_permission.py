@@ -251,3 +251,24 @@ def test_a_decision_reports_why_its_unit_runs() -> None:
 )
 def test_manual_changes_are_reverted_only_by_a_drift_repair_or_reapply(candidate, rules, restores):
     assert permit(candidate, rules).restores is restores
+
+
+@pytest.mark.parametrize(
+    ("candidate", "rules", "awaits"),
+    [
+        pytest.param(drifted(UNSAFE), RunRules(), True, id="not safe"),
+        pytest.param(drifted(policy=ApprovalPolicy()), RunRules(), True, id="manual approval"),
+        pytest.param(drifted(review=UNREVIEWED.review), RunRules(), True, id="not reviewed"),
+        pytest.param(drifted(), REPAIRS_NOTHING, True, id="manual repair"),
+        pytest.param(drifted(), RunRules(), False, id="repair starts"),
+        pytest.param(drifted(MANUAL), RunRules(), False, id="own change"),
+        pytest.param(drifted(MANUAL, keyed=True), RunRules(), False, id="rerun or rotation"),
+        pytest.param(drifted(UNSAFE, decision=RETRY), RunRules(), False, id="failed repair"),
+        pytest.param(drifted(UNSAFE), FORCED, False, id="reapplied"),
+        pytest.param(drifted(repair=REPAIR), RunRules(), False, id="after nyl exec"),
+    ],
+)
+def test_only_a_unit_without_other_work_awaits_a_drift_repair(
+    candidate: Candidate, rules: RunRules, awaits: bool
+) -> None:
+    assert permit(candidate, rules).awaits_drift_repair is awaits
