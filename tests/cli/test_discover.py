@@ -56,16 +56,6 @@ def test_adopts_a_repository_without_a_project(world: World) -> None:
 
 
 @pytest.mark.slow
-def test_only_a_task_definition_is_listed_as_a_routine_replacement(world: World) -> None:
-    world.write("app/main.tf", root("app") + 'module "ecs" {\n source = "../lib"\n}\n')
-    world.write("lib/main.tf", 'resource "aws_ecs_task_definition" "app" {}\n')
-    world.write("db/main.tf", root("db") + 'resource "terraform_data" "db" {}\n').commit()
-    specs = {name: yaml.safe_load(unit["yaml"])["spec"] for name, unit in discover(world).items()}
-    listed = {name: spec.get("routineReplacements") for name, spec in specs.items()}
-    assert listed == {"app": ["aws_ecs_task_definition"], "db": None}
-
-
-@pytest.mark.slow
 def test_units_that_could_change_the_wrong_resources_are_disabled(world: World) -> None:
     modules = {
         "original": root("same"),

@@ -40,7 +40,6 @@ from nyl.units.terraform.discovery import (
 )
 from nyl.units.terraform.inputs import unit_schema
 from nyl.units.terraform.layouts.deployments import RootDeployment
-from nyl.units.terraform.replacements import ROUTINE_REPLACEMENTS
 
 ENVIRONMENT_NAME = "{{ environment.metadata.name }}"
 _WORKSPACE_UNKNOWN = AdoptionProblem(
@@ -53,7 +52,6 @@ _STATES_UNKNOWN = AdoptionProblem(
     "check spec.workspace if you use workspaces; otherwise replace it with your settings in spec.backend",
     disables=True,
 )
-_TASK_DEFINITION = "aws_ecs_task_definition"
 _ALSO_CALLED = AdoptionProblem(
     "The module has a backend, but another module calls it.", "check that it is also applied directly", disables=True
 )
@@ -142,7 +140,7 @@ class Proposer(Struct, frozen=True):
         if root.backend_type is None and not root.module.syntax_errors:
             spec["backendType"] = "local"
         workspace, workspace_reviews = self._workspace_field(directory, name, root, deployment, defaults)
-        spec |= _routine_replacements(root, defaults) | workspace
+        spec |= workspace
         # `root` was read without these two fields, which change the location of the state.
         has_other_state = "workspace" in spec or "backendType" in spec
         instances = {
@@ -180,7 +178,6 @@ class Proposer(Struct, frozen=True):
         directory = deployment.directory
         root = TerragruntRoot(self.tree, directory, PROGRAMS[kind], {**defaults, **spec}, self.project.folder)
         used = services(root.modules, (source for _, source in root.remote_modules))
-        spec |= _routine_replacements(root, defaults)
         wanted = sorted({*credential_variables(used), *root.variables})
         instances = {environment.name: root for environment in self.placement.environments}
         module_reviews = [*deployment.problems, *root.problems(), *root.ignored_files(self.worktree)]
@@ -262,14 +259,6 @@ class Proposer(Struct, frozen=True):
 
     def _is_admitted(self, entry: str) -> bool:
         return all(covers(env.admission.passthrough, entry) for env in self.placement.environments)
-
-
-def _routine_replacements(root: RootModule, defaults: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Every new image replaces an ECS task definition, which has no data. Other types are for the team to judge."""
-    types = {block.labels[0] for module in root.modules for block in module.of_type("resource") if block.labels}
-    if _TASK_DEFINITION not in types or ROUTINE_REPLACEMENTS in defaults:
-        return {}
-    return {ROUTINE_REPLACEMENTS: [_TASK_DEFINITION]}
 
 
 def render_workspace(spec: Mapping[str, Any], environment: Environment) -> Mapping[str, Any]:

@@ -1,12 +1,13 @@
 """Show a reviewer the types that a pull request adds to `routineReplacements`, and the replacements that they exempt.
 
 If a pull request lists `aws_db_instance`, its own merge could replace a database unattended. Its plan therefore warns
-about the type, and still shows that unit's routine replacements as destructions.
+about the type, and still shows the replacements of that unit's listed types as destructions.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
@@ -17,57 +18,67 @@ from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.loading.discovery import Project
 from nyl.project.units import TERRAFORM_KINDS, UnitAddress
-from nyl.units.terraform.replacements import ROUTINE_REPLACEMENTS, routine_types, with_routine
+from nyl.units.terraform.replacements import (
+    ROUTINE_REPLACEMENTS,
+    default_routine_types,
+    replaces,
+    routine_types,
+    with_routine,
+)
 
 _Types = Mapping[UnitAddress, frozenset[str]]
+_Specs = Mapping[UnitAddress, Mapping[str, Any]]
 
 
 def with_added_types(workspace: Workspace, report: Report, proposal: str, base_branch: str) -> Report:
     """Warn about each added type, in every environment, because a promotion shows no such comparison."""
-    listed = _listed_types(workspace.partial_project_at(proposal))
-    if not listed:
+    specs = _terraform_specs(workspace.partial_project_at(proposal))
+    listed = {unit: routine_types(spec) - default_routine_types(spec) for unit, spec in specs.items()}
+    if not any(listed.values()):
         return report
-    before = _types_on_branch(workspace, base_branch)
+    before = {unit: routine_types(spec) for unit, spec in _specs_on_branch(workspace, base_branch).items()}
     added = {}
     for unit, types in listed.items():
         if new_types := types - before.get(unit, frozenset()):
             added[unit] = new_types
     sections = []
     for section in report.environments:
-        name = section.environment
-        units = tuple(_unmarked(row) if UnitAddress(row.unit, name) in added else row for row in section.units)
-        sections.append(replace(section, units=units))
+        rows = []
+        for row in section.units:
+            unit = UnitAddress(row.unit, section.environment)
+            rows.append(_unmarked(row, default_routine_types(specs[unit])) if unit in added else row)
+        sections.append(replace(section, units=tuple(rows)))
     return replace(report, environments=tuple(sections), diagnostics=(*report.diagnostics, *_warnings(added)))
 
 
-def _types_on_branch(workspace: Workspace, branch: str) -> _Types:
-    """A base that cannot be read lists no types, so that every replacement is shown as a destruction."""
+def _specs_on_branch(workspace: Workspace, branch: str) -> _Specs:
+    """A base that cannot be read lists no types, so that every listed type counts as added."""
     ref = f"refs/heads/{branch}"
     with suppress(NylError):
         if tip := SourceRemote(workspace).tips(ref).get(ref):
-            return _listed_types(workspace.partial_project_at(tip))
+            return _terraform_specs(workspace.partial_project_at(tip))
     return {}
 
 
-def _listed_types(project: Project) -> _Types:
+def _terraform_specs(project: Project) -> _Specs:
     if not any(unit.kind in TERRAFORM_KINDS for unit in project.units):
         return {}
-    listed = {}
+    specs = {}
     for name, environment in project.environments.items():
         for unit in project.render_adding(environment, Problems()).units.values():
-            if unit.kind in TERRAFORM_KINDS and (types := routine_types(unit.spec)):
-                listed[UnitAddress(unit.name, name)] = types
-    return listed
+            if unit.kind in TERRAFORM_KINDS:
+                specs[UnitAddress(unit.name, name)] = unit.spec
+    return specs
 
 
-def _unmarked(row: UnitReport) -> UnitReport:
-    """Treat a unit's routine replacements like any other."""
+def _unmarked(row: UnitReport, defaults: frozenset[str]) -> UnitReport:
+    """Treat a unit's routine replacements like any other, except those of the default types."""
     resources = row.resources or ()
-    routine = [f"{change.address} must be replaced" for change in resources if change.routine]
-    if not routine:
+    listed = [change for change in resources if change.routine and not replaces(change, defaults)]
+    if not listed:
         return row
-    destructions = row.destructions or ()
-    return replace(row, resources=with_routine(resources, types=()), destructions=(*destructions, *routine))
+    destructions = (*(row.destructions or ()), *(f"{change.address} must be replaced" for change in listed))
+    return replace(row, resources=with_routine(resources, defaults), destructions=destructions)
 
 
 def _warnings(added: _Types) -> Iterator[Diagnostic]:

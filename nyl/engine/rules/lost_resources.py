@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from nyl.units.outcomes import ResourceChange
-from nyl.units.terraform.replacements import replaces, resource_type
+from nyl.units.terraform.replacements import DEFAULT_ROUTINE_TYPES, SCRIPT_TYPES, replaces, resource_type
 
-_STATELESS_TYPES = frozenset({"terraform_data", "null_resource", "aws_ecs_task_definition"})
+_STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES
 """Ordinary releases replace these. They are built in because a rollback's old commit cannot be given a new setting."""
 
 

@@ -48,9 +48,10 @@ def unit_schema(tool: str) -> Mapping[str, Any]:
                     "pattern": "^[A-Za-z_][A-Za-z0-9_-]*$",
                     "x-reason": "must be a resource type, such as aws_ecs_task_definition, not an address or a pattern",
                 },
-                "description": "Resource types that ordinary releases replace, such as `aws_ecs_task_definition`. "
-                "Their replacement counts as an update, so it needs no review of its own, but their deletion does. Not "
-                "part of the execution key.",
+                "description": "Resource types that ordinary releases replace, such as `null_resource`. Their "
+                "replacement counts as an update, so it needs no review of its own, but their deletion does. "
+                "`aws_ecs_task_definition` needs an entry only with `approval.when: destructive`. Not part of the "
+                "execution key.",
             },
             "checkout": {
                 "enum": ["full", "files"],

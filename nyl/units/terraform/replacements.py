@@ -8,6 +8,8 @@ from typing import Any
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 ROUTINE_REPLACEMENTS = "routineReplacements"
+DEFAULT_ROUTINE_TYPES = frozenset({"aws_ecs_task_definition"})
+"""Every new image replaces a task definition, which contains no data."""
 SCRIPT_TYPES = frozenset({"null_resource", "terraform_data"})
 """These exist only in the state. Replacing one runs its provisioners, which can do anything."""
 
@@ -16,8 +18,16 @@ _TYPE = re.compile(rf"(?:{_MODULE})*([^.]*)")
 
 
 def routine_types(spec: Mapping[str, Any]) -> frozenset[str]:
-    """Return the resource types that a unit lists in `routineReplacements`."""
-    return frozenset(spec.get(ROUTINE_REPLACEMENTS, ()))
+    """Return the resource types whose replacement counts as an update in a unit."""
+    return default_routine_types(spec).union(spec.get(ROUTINE_REPLACEMENTS, ()))
+
+
+def default_routine_types(spec: Mapping[str, Any]) -> frozenset[str]:
+    """Return the routine types that a unit need not list. `when: destructive` stops every unlisted replacement."""
+    approval = spec.get("approval")
+    if isinstance(approval, Mapping) and approval.get("when") == "destructive":
+        return frozenset()
+    return DEFAULT_ROUTINE_TYPES
 
 
 def resource_type(address: str) -> str:

@@ -1,11 +1,60 @@
-"""A plan or an apply reports whether the resources that readers may have used still exist."""
+"""Which replacements are routine, and whether the resources that readers may have used still exist."""
 
 import pytest
 
-from nyl.units.outcomes import ResourceAction, ResourceChange
-from nyl.units.terraform.replacements import keeps_resources
+from nyl.engine.model.stops import Cause
+from nyl.engine.rules.permissions import Ceiling, Permission, check_change
+from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
+from nyl.units.terraform.replacements import keeps_resources, routine_types, with_routine
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL
+
+TASK = "aws_ecs_task_definition"
+GUARD = {"approval": {"mode": "manual", "when": "destructive"}}
+
+
+def stop_cause(type_, spec, action=ResourceAction.REPLACE, **limits):
+    resources = with_routine([ResourceChange(f"{type_}.a", action)], routine_types(spec))
+    stop = check_change(Planned("plan", "sha256:0", resources=resources), Permission(**limits))
+    return stop and stop.cause
+
+
+@pytest.mark.parametrize(
+    ("type_", "if_unseen", "with_no_destroy"),
+    [
+        (TASK, None, None),
+        ("null_resource", Cause.UNSEEN, None),
+        ("terraform_data", Cause.UNSEEN, None),
+        ("aws_api_gateway_deployment", Cause.UNSEEN, Cause.NO_DESTROY),
+    ],
+)
+def test_only_a_task_definition_is_routine_by_default_and_never_with_when_destructive(
+    type_, if_unseen, with_no_destroy
+):
+    assert stop_cause(type_, {}, destruction_needs_showing=True) is if_unseen
+    assert stop_cause(type_, {}, destruction_needs_digest=True) is with_no_destroy
+    guards = {"destruction_needs_digest": True, "destruction_needs_approval": True}
+    assert stop_cause(type_, GUARD, **guards) is (with_no_destroy or Cause.DESTRUCTIVE)
+    assert stop_cause(type_, GUARD | {"routineReplacements": [type_]}, **guards) is None
+
+
+@pytest.mark.parametrize(
+    "spec", [{"approval": "manual"}, {"approval": {"when": "always"}}, {"routineReplacements": []}]
+)
+def test_other_settings_keep_the_default(spec):
+    assert routine_types(spec) == {TASK}
+
+
+def test_deleting_a_task_definition_is_not_routine():
+    assert stop_cause(TASK, {}, ResourceAction.DELETE, destruction_needs_digest=True) is Cause.NO_DESTROY
+
+
+@pytest.mark.parametrize("spec", [{}, GUARD])
+def test_a_plan_file_and_a_comment_without_the_routine_mark_cover_the_replacement(spec):
+    unmarked = (ResourceChange(f"{TASK}.a", ResourceAction.REPLACE),)
+    reviewed = {"ceiling": Ceiling(resources=unmarked), "consents": (ShownUnit(resources=unmarked).consent,)}
+    assert stop_cause(TASK, spec, destruction_needs_showing=True, **reviewed) is None
 
 
 @pytest.mark.parametrize(
