@@ -1,7 +1,9 @@
-"""The alerts that list destructions and failed policies, so that they stay visible when the details are cut."""
+"""The alerts that list destructions, actions and failed policies. They stay visible when the details are cut."""
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum, auto
 from functools import partial
 from typing import NamedTuple
 
@@ -17,6 +19,7 @@ from nyl.report.markdown.grouping import SharedUnit, code_list, group_environmen
 from nyl.report.markdown.outcomes import Outcome, provisional_label
 from nyl.report.markdown.plan_record import Displayed
 from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.units.terraform.replacements import SCRIPT_TYPES, resource_type
 
 _SIGN = re.compile("be (?:destroyed|deleted|removed|replaced)")
 _ALARM = re.compile(r"\b(?:will|would|must) be (?:destroyed|deleted|removed|replaced)\b")
@@ -24,13 +27,39 @@ _SUBJECT_END = re.compile(" (?:will|must) |$")
 _LONGEST = 200
 _MAX_PENDING = 10
 _SHORT_FORM = 3
-"""Destructions per unit in a shortened report, so that one large plan cannot hide the others."""
+"""Lines per unit and kind in a shortened report, so that one large plan cannot hide the others."""
+
+
+class _Kind(IntEnum):
+    """The subject of a line, in the alert's order. A shortened alert loses its end, so scripts cannot hide data."""
+
+    RESOURCE = auto()
+    ACTION = auto()
+    SCRIPT = auto()
+
+    @classmethod
+    def of(cls, change: ResourceChange) -> "_Kind":
+        """Classify a guarded change."""
+        if change.action is ResourceAction.INVOKE:
+            return cls.ACTION
+        return cls.SCRIPT if resource_type(change.address) in SCRIPT_TYPES else cls.RESOURCE
+
+    @property
+    def part(self) -> Part:
+        """The name under which a plan counts such lines."""
+        return Part.ACTIONS if self is _Kind.ACTION else Part.ALARMS
+
+
+class _Line(NamedTuple):
+    kind: _Kind
+    text: str
 
 
 class _Alarm(NamedTuple):
-    """A unit's planned destructions. Each line gets a list item that starts with `bullet`."""
+    """A unit's lines of one kind. Each line gets a list item that starts with `bullet`."""
 
     shared: SharedUnit
+    kind: _Kind
     bullet: str
     lines: Sequence[str]
 
@@ -40,24 +69,21 @@ class _Alarm(NamedTuple):
 
 
 def alarms_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | None:
-    """Return one alert for all planned and provisional destructions, if any. `qualified` names the environments."""
-    alarms = list(_alarms(outcomes, qualified))
+    """Return one alert for all planned destructions and actions, if any. `qualified` names the environments."""
+    alarms = sorted(_alarms(outcomes, qualified), key=lambda alarm: alarm.kind)
     if not alarms:
         return None
     opening = _alarms_heading(alarms)
     short_forms = []
-    omitted = 0
     for alarm in alarms:
         more = len(alarm.lines[_SHORT_FORM:])
         short_forms.append(alarm.items(alarm.lines[:_SHORT_FORM]) + _and_more(more))
-        omitted += more * len(alarm.shared.reports)
     return Block(
         Rank.ALARMS,
         render=lambda: opening + "".join(alarm.items(alarm.lines) for alarm in alarms),
         tells=Part.ALARMS,
-        times=omitted,
         least=lambda: (opening, *short_forms),
-        names=Part.DESTRUCTIVE_UNITS,
+        omissions=partial(_omissions, alarms),
         # Escaping thousands of lines is slow, so the bullets alone show whether the full list can fit.
         at_least=sum(len(alarm.bullet) * len(alarm.lines) for alarm in alarms),
         displays=partial(_displayed, alarms),
@@ -66,30 +92,23 @@ def alarms_block(outcomes: Sequence[Outcome], *, qualified: bool) -> Block | Non
 
 def destroyed_block(sections: Sequence[EnvironmentReport], *, qualified: bool) -> Block | None:
     """Return one alert for the resources that a run deleted or replaced, if any. `qualified` names the environments."""
-    full: list[str] = []
-    short_forms: list[str] = []
-    omitted = 0
-    for section in sections:
-        for unit in section.units:
-            destroyed = [change for change in unit.destroyed if change.is_destructive]
-            if not destroyed:
-                continue
-            name = _address(section.environment, unit, qualified)
-            bullets = [f"\n> - {name}: {_completed(change)}" for change in destroyed]
-            more = len(bullets[_SHORT_FORM:])
-            full += bullets
-            short_forms.append("".join(bullets[:_SHORT_FORM]) + _and_more(more))
-            omitted += more
-    if not full:
+    groups = list(_destroyed_bullets(sections, qualified))
+    if not groups:
         return None
-    opening = f"> [!CAUTION]\n> **{counted(len(full), 'resource')} deleted or replaced**\n>"
+    total = sum(map(len, groups))
+    opening = f"> [!CAUTION]\n> **{counted(total, 'resource')} deleted or replaced**\n>"
+    short_forms = ["".join(bullets[:_SHORT_FORM]) + _and_more(len(bullets[_SHORT_FORM:])) for bullets in groups]
+
+    def omissions(item_count: int) -> Counter[Part]:
+        visible = sum(len(bullets[:_SHORT_FORM]) for bullets in groups[:item_count])
+        return Counter({Part.DESTROYED: total - visible})
+
     return Block(
         Rank.ALARMS,
-        render=lambda: opening + "".join(full),
+        render=lambda: opening + "".join(map("".join, groups)),
         tells=Part.DESTROYED,
-        times=omitted,
         least=lambda: (opening + short_forms[0], *short_forms[1:]),
-        names=Part.DESTRUCTIVE_UNITS,
+        omissions=omissions,
     )
 
 
@@ -115,10 +134,13 @@ def pending_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool, de
     names_by_label: dict[str, list[str]] = {}
     for outcome in outcomes:
         for unit in (*outcome.leaving, *outcome.changed):
+            parts = {line.kind.part for line in _lines(unit)}
             if unit.verdict is Action.TEARDOWN:
                 label = "Teardown of"
-            elif _destructions(unit):
+            elif Part.ALARMS in parts:
                 label = "Destructions in"
+            elif Part.ACTIONS in parts:
+                label = "Actions in"
             else:
                 continue
             names_by_label.setdefault(label, []).append(_address(outcome.section.environment, unit, qualified))
@@ -163,44 +185,60 @@ def uncompared_block(outcomes: Sequence[Outcome], base: str, *, qualified: bool)
         _address(outcome.section.environment, unit, qualified)
         for outcome in outcomes
         for unit in _changed_or_leaving(outcome)
-        if unit.is_uncompared and (unit.verdict is Action.TEARDOWN or _destructions(unit))
+        if unit.is_uncompared and (unit.verdict is Action.TEARDOWN or _lines(unit))
     ]
     if not names:
         return None
     text = f"> [!IMPORTANT]\n> nyl could not compare {enumerated(names, _MAX_PENDING)} with {base}, "
-    text += "so merging this pull request does not approve their teardowns or destructions."
+    text += "so merging this pull request does not approve their teardowns, destructions or actions."
     return Block.title(Rank.LEAVING, text, Part.WARNINGS)
 
 
 def named_in(lines: Iterable[str], unit: UnitReport) -> ShownUnit:
     """Return the unit's destructive changes that have a line, such as `disk.main must be replaced`."""
-    subjects: set[str] = set()
-    for line in lines:
-        # An address can itself contain " will ", so each place where the subject could end is tried.
-        subjects.update(line[: end.start()] for end in _SUBJECT_END.finditer(line))
+    subjects = {subject for line in lines for subject in _subjects(line)}
     resources = ShownUnit.of(unit).resources
     return ShownUnit(resources=tuple(change for change in resources if _is_named(change, subjects)))
+
+
+def _subjects(line: str) -> Iterator[str]:
+    # An address can itself contain " will ", so each place where the subject could end is tried.
+    return (line[: end.start()] for end in _SUBJECT_END.finditer(line))
 
 
 def _alarms(outcomes: Sequence[Outcome], qualified: bool) -> Iterator[_Alarm]:
     for group in group_environments(outcomes):
         for shared in shared_units(group, _changed_or_leaving, _alarm_key):
-            lines = _destructions(shared.unit)
-            if lines:
+            texts_by_kind: dict[_Kind, list[str]] = {}
+            for line in _lines(shared.unit):
+                texts_by_kind.setdefault(line.kind, []).append(line.text)
+            for kind, texts in texts_by_kind.items():
                 bullet = f"\n> - {_name(shared, qualified)}{provisional_label(shared.unit)}: "
-                yield _Alarm(shared, bullet, lines)
+                yield _Alarm(shared, kind, bullet, texts)
+
+
+def _destroyed_bullets(sections: Sequence[EnvironmentReport], qualified: bool) -> Iterator[list[str]]:
+    """Yield the list items of each kind and unit."""
+    for kind in (_Kind.RESOURCE, _Kind.SCRIPT):
+        for section in sections:
+            for unit in section.units:
+                destroyed = [change for change in unit.destroyed if change.is_destructive and _Kind.of(change) is kind]
+                if destroyed:
+                    name = _address(section.environment, unit, qualified)
+                    yield [f"\n> - {name}: {_completed(change)}" for change in destroyed]
 
 
 def _alarms_heading(alarms: Iterable[_Alarm]) -> str:
-    total = 0
+    totals = Counter[Part]()
     provisional = 0
     for alarm in alarms:
         # A line that several environments share destroys a resource in each.
         count = len(alarm.lines) * len(alarm.shared.reports)
-        total += count
+        totals[alarm.kind.part] += count
         if alarm.shared.unit.forecast:
             provisional += count
-    heading = f"**{counted(total, 'planned destruction')}**"
+    counts = [counted(totals[part], part.noun) for part in Part if totals[part]]
+    heading = f"**{' and '.join(counts)}**"
     if provisional:
         heading += f" ({provisional} provisional)"
     return f"> [!CAUTION]\n> {heading}\n>"
@@ -223,8 +261,8 @@ def _is_named(change: ResourceChange, subjects: set[str]) -> bool:
     return change.address in subjects or str(change) in subjects
 
 
-def _alarm_key(unit: UnitReport) -> tuple[bool, tuple[str, ...]]:
-    return unit.forecast is None, tuple(_destructions(unit))
+def _alarm_key(unit: UnitReport) -> tuple[bool, tuple[_Line, ...]]:
+    return unit.forecast is None, tuple(_lines(unit))
 
 
 def _name(shared: SharedUnit, qualified: bool) -> str:
@@ -240,35 +278,58 @@ def _address(environment: str, unit: UnitReport, qualified: bool) -> str:
     return code(unit.unit)
 
 
-def _destructions(unit: UnitReport) -> Sequence[str]:
+def _lines(unit: UnitReport) -> Sequence[_Line]:
     """Use the driver's structured plan, or else search its text for phrases such as `must be replaced`."""
     if unit.destructions is not None:
-        lines = list(unit.destructions)
-        # An action can do anything, so it needs the same review as a destruction.
-        for change in unit.resources or ():
-            if change.action is ResourceAction.INVOKE:
-                lines.append(f"{change.address} will be invoked")
-        return lines
+        return list(_driver_lines(unit.destructions, guarded(unit.resources or ())))
     if unit.resources is not None:
-        return [str(change) for change in guarded(unit.resources)]
+        return [_Line(_Kind.of(change), str(change)) for change in guarded(unit.resources)]
     plan = str(unit.changes or "")
     # Most plans destroy nothing, and one search is faster than splitting a large plan into lines.
     if not _SIGN.search(plan):
         return ()
-    return [line.strip() for line in plain_lines(plan) if " be " in line and _ALARM.search(line)]
+    return [_Line(_Kind.RESOURCE, line.strip()) for line in plain_lines(plan) if " be " in line and _ALARM.search(line)]
+
+
+def _driver_lines(destructions: Iterable[str], changes: Sequence[ResourceChange]) -> Iterator[_Line]:
+    scripts = {change.address for change in changes if _Kind.of(change) is _Kind.SCRIPT}
+    for text in destructions:
+        is_script = scripts and scripts.intersection(_subjects(text))
+        yield _Line(_Kind.SCRIPT if is_script else _Kind.RESOURCE, text)
+    # An action can do anything, so it needs the same review as a destruction.
+    for change in changes:
+        if change.action is ResourceAction.INVOKE:
+            yield _Line(_Kind.ACTION, f"{change.address} will be invoked")
+
+
+def _with_visible_lines(alarms: Sequence[_Alarm], item_count: int) -> Iterator[tuple[_Alarm, Sequence[str]]]:
+    """Yield each alarm with its lines in a shortened alert."""
+    # The short form's first item is the heading, and each further item is one alarm.
+    for position, alarm in enumerate(alarms, start=1):
+        yield alarm, alarm.lines[:_SHORT_FORM] if position < item_count else ()
+
+
+def _omissions(alarms: Sequence[_Alarm], item_count: int) -> Counter[Part]:
+    omitted = Counter[Part]()
+    for alarm, visible in _with_visible_lines(alarms, item_count):
+        omitted[alarm.kind.part] += (len(alarm.lines) - len(visible)) * len(alarm.shared.reports)
+    return omitted
 
 
 def _displayed(alarms: Sequence[_Alarm], alert: VisibleBlock) -> Iterator[Displayed]:
     """Yield the resources whose line is visible in the alert. A merge permits only those that were shown."""
-    # The short form's first item is the heading, and each further item is one alarm.
-    for position, alarm in enumerate(alarms, start=1):
-        shortened = alarm.lines[:_SHORT_FORM] if position < alert.item_count else ()
-        visible = alarm.lines if alert.is_full else shortened
+    shortened = list(_with_visible_lines(alarms, alert.item_count))
+    # A unit has an alarm for each kind, and is shown in full only if all of them are.
+    incomplete = set[tuple[str, str]]()
+    for alarm, visible in shortened:
+        if not alert.is_full and len(visible) < len(alarm.lines):
+            incomplete.update((environment, unit.unit) for environment, unit in alarm.shared.reports.items())
+    for alarm, visible in shortened:
         for environment, unit in alarm.shared.reports.items():
-            if len(visible) == len(alarm.lines):
-                yield environment, unit.unit, ShownUnit.of(unit)
-            else:
+            if (environment, unit.unit) in incomplete:
                 yield environment, unit.unit, named_in(visible, unit)
+            else:
+                yield environment, unit.unit, ShownUnit.of(unit)
 
 
 offer_released_names(__name__)

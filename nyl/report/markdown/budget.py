@@ -47,7 +47,7 @@ class Part(Enum):
     ENVIRONMENTS = "the outcome of {}", "environment"
     ERRORS = "{}", "error"
     ALARMS = "{}", "planned destruction"
-    DESTRUCTIVE_UNITS = "all destructions of {}", "unit"
+    ACTIONS = "{}", "planned action"
     DESTROYED = "{}", "deleted or replaced resource"
     POLICIES = "{}", "policy result"
     LEAVING_REASONS = "the reasons for {} leaving", "unit"
@@ -105,6 +105,8 @@ class Block(Struct, frozen=True, dict=True):
     """The bytes that such a block needs for its essentials."""
     shortened_as: Part = Part.SHORTENED
     """What the notice says that an excerpt omits."""
+    omissions: Callable[[int], Counter[Part]] | None = None
+    """Counts the omitted content from the number of visible items, instead of `tells` and `names`."""
 
     @classmethod
     def title(cls, rank: Rank, text: str, names: Part) -> "Block":
@@ -282,10 +284,13 @@ class _Page:
 
     def share_rest(self, indexes: Sequence[int]) -> None:
         """Divide the remaining space equally among as many of the blocks as can get a useful excerpt."""
-        chosen = indexes[: max(self.room, 0) // _SMALLEST_EXCERPT]
-        for position, index in enumerate(chosen):
+        for position, index in enumerate(indexes):
+            # A folded plan can need much less than its share, which leaves room for further blocks.
+            sharing = min(len(indexes) - position, self.room // _SMALLEST_EXCERPT)
+            if sharing <= 0:
+                return
             block = self._blocks[index]
-            share = self.room // (len(chosen) - position)
+            share = self.room // sharing
             if block.is_flexible and self._try_full(index, share):
                 continue
             if block.excerpt and (text := block.excerpt(share - len(_SEPARATOR))):
@@ -296,9 +301,13 @@ class _Page:
         """Return the texts, and count what they omit."""
         left_out: Counter[Part] = Counter()
         for index, block in enumerate(self._blocks):
+            if index in self._full:
+                continue
             if index in self._excerpts:
                 left_out[block.shortened_as] += 1
-            elif index not in self._full:
+            elif block.omissions:
+                left_out.update(block.omissions(self._shown_items[index]))
+            else:
                 left_out[block.tells] += block.times
                 left_out[block.names] += self._omitted_items[index]
         shortened = {index: count for index, count in enumerate(self._shown_items) if index not in self._full}
