@@ -30,6 +30,7 @@ from nyl.report.markdown.alarms import named_in
 from nyl.report.markdown.budget import Block, Part, Rank, VisibleBlock, linked
 from nyl.report.markdown.escape import clipped, code, fence, html_code, plan_fence, prose, table
 from nyl.report.markdown.grouping import SharedUnit, change_key, code_list, environments_of, shared_units
+from nyl.report.markdown.heredocs import fold_heredocs, folds_well
 from nyl.report.markdown.listings import LONGEST_REASON, folded, reported_reason
 from nyl.report.markdown.outcomes import Outcome
 from nyl.report.markdown.plan_record import Displayed
@@ -95,7 +96,20 @@ class _Details(Struct, frozen=True):
         """Render as much as fits in `room` bytes, or return ''."""
         if _sectioned_plans(self.shared):
             return largest_fitting(self.render, room)
+        if text := self._with_folded_plans(room):
+            return text
         return largest_fitting(replace(self, shared=_like_first(self.shared)).render, room)
+
+    def _with_folded_plans(self, room: int) -> str:
+        """Render every environment's edits if folding their long values is enough, or return ''."""
+        # The extra share is for the other parts and the markup.
+        most = room // (len(self.shared.reports) + 1)
+        for unit in self.shared.reports.values():
+            plan = _plan_text(unit)
+            if not folds_well(plan) or len(fold_heredocs(plan, most)) > most:
+                return ""
+        text = self.render(most)
+        return text if len(text.encode()) <= room else ""
 
     def displayed(self, visible: VisibleBlock) -> list[Displayed]:
         """Return the destructions that a reviewer can see in the block."""
@@ -138,7 +152,7 @@ def detail_blocks(outcome: Outcome, *others: Outcome, base_branch: str = "") -> 
             at_least=_bytes_at_least(shared.unit),
             displays=details.displayed,
             excerpt=details.excerpt,
-            shortens_well=plan is not None,
+            shortens_well=plan is not None or folds_well(_plan_text(shared.unit)),
             essentials=len(plan.summary) + plan.images_length if plan else 0,
         )
         blocks.append(block)
@@ -284,7 +298,7 @@ def _bytes_at_least(unit: UnitReport) -> int:
     if plan := _sectioned(unit):
         size += len(plan.text())
     elif unit.changes:
-        size += len(unit.changes)  # a spooled plan stays on disk
+        size += len(unit.changes)
     if inputs := unit.explanation:
         size += sum(map(len, (*inputs.fields, *inputs.files)))
     return size

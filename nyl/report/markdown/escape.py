@@ -33,7 +33,8 @@ _QUOTED = re.compile(r"(?<![`\w])`([^`]+)`([,;:.!?]?)(?![`\w])")
 _TAB = 4
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
 _MARKER = re.compile(r"( *)([-+~])( .*)")
-_HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
+HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
+"""The line that opens a multi-line string in a plan. The group is its indentation and marker."""
 
 
 class _Token(NamedTuple):
@@ -231,7 +232,7 @@ def _markers_first(plan: str) -> Iterator[str]:
         else:
             yield line
         if heredoc is None:
-            if opening := _HEREDOC.fullmatch(line):
+            if opening := HEREDOC.fullmatch(line):
                 heredoc = len(opening[1])
         elif line.startswith(f"{' ' * heredoc}EOT"):
             heredoc = None

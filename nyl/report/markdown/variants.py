@@ -7,6 +7,7 @@ from nyl.core.text import counted
 from nyl.engine.model.results import UnitReport
 from nyl.report.markdown.escape import code, fence, is_terraform_plan, is_unified_diff, plain_lines
 from nyl.report.markdown.grouping import code_list
+from nyl.report.markdown.heredocs import fold_heredocs
 
 _MAX_DIFFERING_LINES = 30
 _HEADINGS = ("  # ", "Changes to Outputs:")
@@ -52,7 +53,8 @@ def new_inputs(unit: UnitReport) -> Hashable:
 
 
 def shortened(text: str, most: int) -> str:
-    """Keep about `most` characters of a text by omitting lines before its end."""
+    """Keep about `most` characters of a text. Fold a plan's long values, and then omit lines before the end."""
+    text = fold_heredocs(text, most)
     if len(text) <= most:
         return text
     ending = most // _ENDING_SHARE

@@ -1,0 +1,88 @@
+"""Fold the multi-line strings in a Terraform plan, which prints all of their lines even if only one changes."""
+
+from collections.abc import Callable, Iterator
+from itertools import groupby
+from typing import NamedTuple
+
+from nyl.core.text import counted
+from nyl.report.markdown.escape import HEREDOC, is_terraform_plan
+
+_CONTEXT = 5
+"""The lines that remain at each end of a folded run."""
+_LONGEST_RUN = 4 * _CONTEXT
+
+
+class _Heredoc(NamedTuple):
+    """The lines between `<<-EOT` and `EOT`."""
+
+    marker: str
+    """The whole value's `+`, `-` or `~`, or '' if it does not change."""
+    margin: int
+    """The column in which the text starts. A line's marker is to its left, and a YAML dash is not."""
+    lines: list[str]
+    closing: str
+
+    def is_edited(self, line: str) -> bool:
+        """Return whether a line is added or removed."""
+        return bool(line[: self.margin].strip())
+
+    def fold(self, run: list[str], noun: str) -> list[str]:
+        """Replace the middle of a long run of lines with their number."""
+        if len(run) <= _LONGEST_RUN:
+            return run
+        note = f"{' ' * self.margin}# ({counted(len(run) - 2 * _CONTEXT, noun)} hidden)"
+        return [*run[:_CONTEXT], note, *run[-_CONTEXT:]]
+
+
+def fold_heredocs(plan: str, most: int) -> str:
+    """Hide unchanged lines, and then old values, while a plan exceeds `most` characters. New lines always remain."""
+    if "<<-EOT" not in plan or not is_terraform_plan(plan):
+        return plan
+    for fold in (_without_unchanged_lines, _without_old_value):
+        if len(plan) > most:
+            plan = "\n".join(_folded_lines(plan, fold))
+    return plan
+
+
+def folds_well(plan: str) -> bool:
+    """Return whether folding removes most of a plan."""
+    half = len(plan) // 2
+    return len(fold_heredocs(plan, half)) < half
+
+
+def _without_unchanged_lines(heredoc: _Heredoc) -> list[str]:
+    # The lines of a string that is added or removed as a whole have no markers either.
+    if heredoc.marker and not any(map(heredoc.is_edited, heredoc.lines)):
+        return heredoc.lines
+    lines: list[str] = []
+    for is_edited, group in groupby(heredoc.lines, heredoc.is_edited):
+        run = list(group)
+        lines += run if is_edited else heredoc.fold(run, "unchanged line")
+    return lines
+
+
+def _without_old_value(heredoc: _Heredoc) -> list[str]:
+    """A computed attribute, such as a Helm release's `metadata`, can repeat the whole old text above the edit."""
+    if heredoc.marker == "-" or "EOT -> " in heredoc.closing:
+        return heredoc.fold(heredoc.lines, "old line")
+    return heredoc.lines
+
+
+def _folded_lines(plan: str, fold: Callable[[_Heredoc], list[str]]) -> Iterator[str]:
+    lines = iter(plan.split("\n"))
+    for line in lines:
+        yield line
+        if opening := HEREDOC.fullmatch(line):
+            yield from _rest_of_heredoc(opening[1], lines, fold)
+
+
+def _rest_of_heredoc(prefix: str, lines: Iterator[str], fold: Callable[[_Heredoc], list[str]]) -> list[str]:
+    """Consume the lines up to `EOT`. `prefix` is the opening line's indentation and marker."""
+    end = f"{' ' * len(prefix)}EOT"
+    body: list[str] = []
+    for line in lines:
+        if line.startswith(end):
+            heredoc = _Heredoc(prefix.strip(), margin=len(prefix) + 4, lines=body, closing=line)
+            return [*fold(heredoc), line]
+        body.append(line)
+    return body  # the driver has truncated the plan
