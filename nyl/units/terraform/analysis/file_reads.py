@@ -51,6 +51,8 @@ class FileReads:
         self.outside: set[Location] = set()
         """Relative paths that leave the repository."""
         self.missing_modules: set[Location] = set()
+        self.archived: set[tuple[Location, str]] = set()
+        """The `archive_file` blocks, with each path that they may pack."""
 
     def absolute(self, path: str) -> str:
         """Evaluate `abspath`."""
@@ -140,8 +142,15 @@ class FileReads:
             return
         # Most strings with a slash are not paths, and one missing directory rules out many of them.
         if all(map(self._may_contain_files, accumulate(located.partition(ANY)[0].split("/")[:-1], posixpath.join))):
-            matches = self._match(literal_glob(located), "(?:/.*)?" if located else ".*")
+            matches = self._match_under(located)
             self.possible.update(*(self._narrow(matches) if narrow else matches).values())
+
+    def has_files(self, path: str) -> bool:
+        """Return whether the repository has a file, or more than placeholders in a directory. It adds no input."""
+        located = self._locate(path, None)
+        if located is None:
+            return False
+        return any(match == located or not is_hidden(match) for match in self._match_under(located))
 
     def templates(self, paths: Iterable[str]) -> Iterator[tuple[str, HclBlock]]:
         """Parse the templates that may call a file function."""
@@ -184,6 +193,10 @@ class FileReads:
     def _narrow(self, matches: dict[str, tuple[str, ...]]) -> dict[str, tuple[str, ...]]:
         """Keep the candidates that `spec.files` selects, or all of them if it selects none."""
         return {path: entries for path, entries in matches.items() if entries[-1] in self._listed} or matches
+
+    def _match_under(self, path: str) -> dict[str, tuple[str, ...]]:
+        """Match a file, or all files in a directory."""
+        return self._match(literal_glob(path), "(?:/.*)?" if path else ".*")
 
     def _match(self, glob: str, suffix: str = "") -> dict[str, tuple[str, ...]]:
         """Map each path that matches a glob, followed by a regex, to the symlinks and the file needed to read it."""

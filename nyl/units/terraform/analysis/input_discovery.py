@@ -31,7 +31,7 @@ def discover_inputs(
         root,
         declared=tuple(sorted(source.files)),
         listed=tuple(sorted(_data_files(source))) if "files" in spec else (),
-        spec={"checkout": spec.get("checkout"), "prepare": "prepare" in spec},
+        spec={"checkout": spec.get("checkout"), "prepare": "prepare" in spec, "files": "files" in spec},
     )
     var_files = [(tree, file) for file in automatic_var_files(tree, root)]
     var_files += [(project.tree, project.locate(file)) for file in spec.get("varFiles", ())]

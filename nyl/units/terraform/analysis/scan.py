@@ -67,6 +67,8 @@ def scan_root(
     programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if runs_program(block)]
     if programs:
         _add_program_files(reads, declared)
+    if programs and not request.spec.get("files"):
+        warnings += _built_archive_warnings(reads)
     if request.spec["checkout"] == "files":
         warnings += map(_private_checkout_warning, (*programs, *reads.unbounded))
     if request.spec.get("prepare"):  # it may download the modules
@@ -184,8 +186,14 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
         elif isinstance(value, str):
             if name in LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
                 reads.unbounded.add(block.location)
+            elif name in LOCAL_PATH_ARGUMENTS and _is_archive(block):
+                reads.archived.add((block.location, value))
             for path in _paths(name, value):
                 reads.mention(path, narrow=name in COMMAND_ARGUMENTS or ANY in path)
+
+
+def _is_archive(block: HclBlock) -> bool:
+    return block.type in ("data", "resource") and block.labels[:1] == ("archive_file",)
 
 
 def _is_output_or_source(block: HclBlock, argument: str) -> bool:
@@ -221,6 +229,17 @@ def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
     for module in reads.loaded.values():
         if declared.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
             reads.mention(f"{CLONE}/{module.directory}")
+
+
+def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:
+    """Report the archives whose contents a program may build. Any other missing path may only be an output."""
+    problem = (
+        "The archive's source is not in Git. If a script builds it, editing that script's inputs may not run the unit."
+    )
+    fix = "list the module's directory and the script's inputs in `spec.files`"
+    for location, path in reads.archived:
+        if not reads.has_files(path):
+            yield untracked_warning(location, problem, fix)
 
 
 def _private_checkout_warning(location: Location) -> Diagnostic:

@@ -26,7 +26,7 @@ _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
 
-_NAMESPACE = "terraform-inputs/8"
+_NAMESPACE = "terraform-inputs/9"
 _MAX_VARIABLE_SETS = 16
 _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "content": SourceTree.content_id,

@@ -2,6 +2,8 @@
 
 import hashlib
 import json
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -194,3 +196,54 @@ def test_windows_line_endings_and_byte_order_marks() -> None:
 def test_paths_in_a_decoded_data_file_are_followed():
     main = output('file("sub/${yamldecode(file("c.yaml")).p}")')
     assert added(main, {"app/c.yaml": "p: ../../data/a.json"}) - {"app/c.yaml"} == {A}
+
+
+EXTERNAL = 'data "external" "build" { program = ["sh", "../src/build.sh"] }\n'
+PROVISIONER = 'resource "null_resource" "build" {\nprovisioner "local-exec" { command = "sh ../src/build.sh" }\n}\n'
+FUNCTION = {"src/build.sh": "", "src/main.py": "", "kept/.gitkeep": ""}
+
+
+def archive(argument: str = 'source_dir = "${path.module}/build"', block: str = "data") -> str:
+    return f'{block} "archive_file" "zip" {{\n{argument}\noutput_path = "out/app.zip"\n}}\n'
+
+
+@pytest.mark.parametrize("program", [EXTERNAL, PROVISIONER])
+@pytest.mark.parametrize(
+    "packed",
+    [
+        archive(),
+        archive(block="resource"),
+        archive('source_file = "bootstrap"'),
+        archive('source_dir = "../kept"'),
+        archive('source_dir = "/tmp/build"'),
+        archive('source_dir = "build/${x.y.id}"'),
+    ],
+)
+def test_an_archive_that_a_script_may_build_warns_and_adds_no_input(program: str, packed: str) -> None:
+    found = discover(packed + program, FUNCTION)
+    (warning,) = found.warnings
+    assert warning.message.startswith("app/main.tf:1: The archive's source is not in Git.")
+    assert found.required | found.possible <= {"app/main.tf", "src/build.sh", "kept/.gitkeep"}
+
+
+@pytest.mark.parametrize(
+    "main",
+    [
+        archive(),
+        EXTERNAL + archive('source_dir = "../src"'),
+        EXTERNAL + archive('source_file = "../kept/.gitkeep"'),
+        EXTERNAL + 'resource "other" "a" { source_dir = "./build" }',
+    ],
+)
+def test_no_archive_warning_without_a_program_or_a_missing_source(main: str) -> None:
+    assert not discover(main, FUNCTION).warnings
+
+
+def test_the_cached_archive_warning_ends_when_files_are_listed_or_the_source_is_committed(tmp_path: Path) -> None:
+    def warns(more: dict[str, str], **spec: Any) -> bool:
+        with closing(Cache(tmp_path / "cache.sqlite")) as cache:
+            tree = tree_of({"app/main.tf": EXTERNAL + archive('source_dir = "../out/app"'), **more}, cache)
+            source = DeclaredSource(tree, "", {"app": ("app/main.tf",)})
+            return bool(discover_inputs({"source": {"path": "app"}, **spec}, "tofu", source, source).warnings)
+
+    assert [warns({}), warns({}), warns({}, files=["app"]), warns({"out/app/a": ""})] == [True, True, False, False]
