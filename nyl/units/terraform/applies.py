@@ -7,14 +7,17 @@ import json
 import re
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from msgspec import Struct
 
 from nyl.core.canonical import finite, no_constant
-from nyl.core.text import enumerated
+from nyl.core.text import abridged, enumerated
+from nyl.core.tool_result import ToolResult
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import FailureCategory, ResourceAction, ResourceChange
+from nyl.units.terraform.actions import ActionProgress, invocation_advice, skipped_by_retry
 from nyl.units.terraform.binary import TerraformError, may_hold_ephemeral_variables, release
 from nyl.units.terraform.changes import (
     is_supported_format,
@@ -27,7 +30,7 @@ from nyl.units.terraform.ownership import (
     claim_new_state,
     recording_new_state,
 )
-from nyl.units.terraform.plans import SavedPlan
+from nyl.units.terraform.plans import SavedPlan, with_document
 from nyl.units.terraform.rejected_state import (
     back_up_rejected_state,
     has_rejected_state,
@@ -49,6 +52,8 @@ _REDUNDANT_MESSAGES = ("version", "planned_change")
 """Message types that repeat the plan's output."""
 _CHANGING_ACTIONS = ("create", "update", "replace", "delete")
 _DEPOSED = re.compile(r"^  # (.+) \(deposed object \w+\) will be destroyed$", re.MULTILINE)
+_ACTION_COUNT = re.compile(rb"^Plan: .* Actions: \d+ to invoke", re.MULTILINE)
+_MAX_SUMMARY_CHARACTERS = 300
 _SNAPSHOT_SECONDS = 20
 """An apply that takes longer also saves intermediate states, and each raises the serial."""
 
@@ -70,6 +75,7 @@ class ApplyMessages:
         """The ID of each new object by address: '' if it has none, and None if its creation did not finish."""
         self.backend_error = ""
         """The reason that the state was not saved. It is not masked."""
+        self.actions = ActionProgress()
         self.moved: list[ResourceChange] = []
         self.warnings: list[str] = []
         """The text of each warning. It is not masked."""
@@ -104,15 +110,18 @@ class ApplyMessages:
         deleted = {address for action, address in self._applied if action == "delete"}
         return [ResourceChange(address, ResourceAction.CREATE) for address in sorted(created - deleted)]
 
+    def written(self) -> set[str]:
+        """Return the addresses of the resources that were created or updated."""
+        return {address for action, address in self._applied if action != "delete"}
+
     def proves_change_of(self, prior: PriorState) -> bool:
         """Return whether the new state must differ from `prior`.
 
         A completed change is no proof: repairing drift can restore the stored values, and then nothing is written.
         """
         deleted = {address for action, address in self._applied if action == "delete"}
-        written = {address for action, address in self._applied if action != "delete"}
         outputs = (value is not None and value != prior.outputs.get(name) for name, value in self._outputs.items())
-        return self._supported and bool(deleted - written or self._ids - prior.ids or any(outputs))
+        return self._supported and bool(deleted - self.written() or self._ids - prior.ids or any(outputs))
 
     @property
     def is_complete(self) -> bool:
@@ -163,6 +172,7 @@ class ApplyMessages:
                 self._ids.add(hook["id_value"])
         if kind == "planned_change" and "previous_resource" in message.get("change", ()):
             self.moved.append(ResourceChange(message["change"]["resource"]["addr"], ResourceAction.MOVE))
+        self.actions.note(kind, message.get("hook", {}))
         if "state" in message:  # this is the only remaining copy
             return f"{message['@message']}\n{_json(message['state'])}"
         return None if kind in _REDUNDANT_MESSAGES else str(message["@message"])
@@ -197,13 +207,14 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
     messages = ApplyMessages(held)
     if plan.is_empty and (plan.destroy or plan.is_remote):  # HCP Terraform rejects a saved plan without changes
         return messages
+    if _ACTION_COUNT.search(plan.printed or b""):
+        plan = _with_actions(workdir, plan)  # After a timeout or a cancellation, the plan can no longer be read.
     options = (*lock_options(workdir, "apply"), *(workdir.var_options if _needs_variables(workdir, version) else ()))
     arguments = ("-json", "-input=false", "-no-color", *options, str(plan.file))
     try:
         result = workdir.run("apply", *arguments, translate=messages.text)
     except TerraformError as interruption:
-        if has_rejected_state(workdir):
-            raise _rejection(workdir, plan, messages, interruption) from interruption
+        _check_safe_to_retry(workdir, plan, messages, interruption)
         raise
     finally:
         if isinstance(workdir.context, UnitContext):
@@ -213,8 +224,8 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         if has_rejected_state(workdir) and not push_rejected_state(workdir):
             raise _rejection(workdir, plan, messages)
         try:
-            # `command_error` returns most errors but raises a lock error. Both must record whether the apply started.
-            raise command_error(workdir, "apply", result)
+            # `_apply_error` returns most errors but raises a lock error. Both must record whether the apply started.
+            raise _apply_error(workdir, plan, messages, result)
         except TerraformError as error:
             error.started = messages.may_have_started
             if report := messages.failure_report():
@@ -292,6 +303,53 @@ def _needs_variables(workdir: Workdir, version: str) -> bool:
     return may_hold_ephemeral_variables(program, version, workdir.module_texts.values())
 
 
+def _check_safe_to_retry(
+    workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError
+) -> None:
+    """Raise TerraformError if an interrupted apply needs a person. Otherwise, the next run retries it."""
+    if has_rejected_state(workdir):
+        raise _rejection(workdir, plan, messages, interruption) from interruption
+    if unfinished := _unfinished_actions(workdir, plan, messages):
+        raise _unfinished_actions_error(workdir, unfinished, interruption) from interruption
+
+
+def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
+    """Return the error for a failed apply whose state was saved. Raises TerraformError if the state is locked."""
+    action_error = _action_error(workdir, messages)
+    if unfinished := _unfinished_actions(workdir, plan, messages):
+        return _unfinished_actions_error(workdir, unfinished, action_error or workdir.failed("apply", result))
+    return action_error or command_error(workdir, "apply", result)
+
+
+def _action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError | None:
+    """Name the first failed action. Terraform's own summary is only "Error when invoking action"."""
+    if not messages.actions.errors:
+        return None
+    address, error = next(iter(messages.actions.errors.items()))
+    masked = workdir.context.readable(error.encode(errors="backslashreplace"))
+    # The message is stored in Git, and the other lines can have a command's arguments. The error's detail has them.
+    summary = masked.partition("\n")[0].removesuffix(".")
+    return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
+
+
+def _with_actions(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
+    with suppress(TerraformError):  # The apply's messages still name the actions that started.
+        return with_document(workdir, plan)
+    return plan
+
+
+def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> list[str]:
+    changed = messages.written()
+    if changed and plan.printed is None:  # Without its text, it is unknown whether the plan has actions.
+        plan = _with_actions(workdir, plan)
+    return messages.actions.unfinished(plan.document or {}, changed)
+
+
+def _unfinished_actions_error(workdir: Workdir, addresses: list[str], cause: TerraformError) -> TerraformError:
+    advice = invocation_advice(workdir.unit.environment, workdir.unit.name, addresses)
+    return TerraformError(f"{cause}; {skipped_by_retry(addresses)}; {advice}", retryable=False)
+
+
 def _rejection(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError | None = None
 ) -> TerraformError:
@@ -307,6 +365,8 @@ def _rejection(
         message += f"; a retry creates these resources again unless you import them: {enumerated(resources)}"
         detail += "\n  ".join(["\n\nResources to import:", *resources])
     message += f"; {back_up_rejected_state(workdir)}"
+    if unfinished := _unfinished_actions(workdir, plan, messages):
+        message += f"; once the changes are recorded, {skipped_by_retry(unfinished)}"
     if interruption:
         message += f"; {interruption}"
     message = workdir.context.readable(message.encode(errors="backslashreplace"))

@@ -1,4 +1,4 @@
-"""A failed apply counts as started unless the tool reported only errors. A script replays OpenTofu 1.11's messages."""
+"""The outcome of a failed apply. A script replays OpenTofu 1.11's messages, and Terraform 1.15's for actions."""
 
 import json
 
@@ -50,10 +50,16 @@ STATE = {"resources": []}
 
 def rejected(tmp_path, messages=(CREATED,), state=STATE, ending="exit 1", **plan):
     """Return the outcome of an apply whose state the backend rejects."""
+    return failed_apply(tmp_path, messages, state, ending, **plan)
+
+
+def failed_apply(tmp_path, messages, rejected_state=None, ending="exit 1", shown=None, **plan):
     bench = Bench(tmp_path)
     lines = "\n".join(map(json.dumps, [VERSION, STARTED, *messages]))
-    tofu = bench.program("tofu", f'#!/bin/sh\n[ "$1" = apply ] || exit 1\ncat <<END\n{lines}\nEND\n{ending}\n')
-    (bench.checkout / "errored.tfstate").write_text(json.dumps(state))
+    show = f"""[ "$1" = show ] && exec echo '{json.dumps(shown or {})}'"""
+    tofu = bench.program("tofu", f'#!/bin/sh\n{show}\n[ "$1" = apply ] || exit 1\ncat <<END\n{lines}\nEND\n{ending}\n')
+    if rejected_state:
+        (bench.checkout / "errored.tfstate").write_text(json.dumps(rejected_state))
     workdir = Workdir(unit({}), bench.context, Binary("tofu", tofu), bench.checkout, bench.temporary, {}, ())
     with pytest.raises(TerraformError) as raised:
         run_apply(workdir, SavedPlan(workdir.plan_file, is_empty=False, **plan), "1.11.5")
@@ -99,3 +105,52 @@ def test_a_generated_password_is_not_listed_for_an_import(tmp_path):
 
 def test_the_rejected_state_of_a_teardown_is_an_ordinary_failure(tmp_path):
     assert rejected(tmp_path, destroy=True).category is FailureCategory.EXECUTION
+
+
+def action(*stages, event="AfterCreate"):
+    trigger = {"resource": BOX["resource"], "trigger_index": 0, "actions_index": 0, "trigger_event": event}
+    hook = {"action": {"addr": "action.db.migrate"}, "lifecycle": trigger, "error": "No table.\nCommand: psql hunter2"}
+    return [{"type": f"action_{stage}", "@message": stage, "hook": hook} for stage in stages]
+
+
+TRIGGER = {
+    "triggering_resource_address": "terraform_data.box",
+    "action_trigger_event": "AfterCreate",
+    "action_trigger_block_index": 0,
+    "actions_list_index": 0,
+}
+ACTION_PLAN = {"action_invocations": [{"address": "action.db.migrate", "lifecycle_action_trigger": TRIGGER}]}
+SKIPPED = "a retry skips these unfinished actions: `action.db.migrate`"
+
+
+@pytest.mark.parametrize("printed", [None, b"Plan: 1 to add, 0 to change, 0 to destroy. Actions: 1 to invoke."])
+@pytest.mark.parametrize(
+    ("messages", "is_skipped"),
+    [
+        pytest.param([CREATED, *action("start", "errored")], True, id="failed"),
+        pytest.param([CREATED, error("Resource postcondition failed")], True, id="never started"),
+        pytest.param([CREATED, *action("start", "complete"), error("Another error")], False, id="completed"),
+        pytest.param([ERRORED], False, id="its resource failed"),
+        pytest.param([CREATED | {"hook": BOX | {"action": "delete"}}, ERRORED], False, id="half a replacement"),
+        pytest.param(action("start", "errored", event="BeforeCreate"), False, id="before its resource"),
+    ],
+)
+def test_an_apply_is_retried_unless_that_would_skip_an_action(tmp_path, messages, is_skipped, printed):
+    failure = failed_apply(tmp_path, messages, shown=ACTION_PLAN, printed=printed)
+    assert failure.retryable is not is_skipped
+    assert (SKIPPED in failure.message) is is_skipped
+
+
+def test_the_stored_error_names_the_action_and_omits_its_command(tmp_path):
+    failure = failed_apply(tmp_path, action("start", "errored", event="BeforeCreate"))
+    assert failure.message == "`action.db.migrate` failed: No table"
+
+
+def test_an_interrupted_action_stops_retries(tmp_path):
+    failure = failed_apply(tmp_path, [CREATED, *action("start")], ending="kill -KILL $$")
+    assert not failure.retryable
+    assert SKIPPED in failure.message
+
+
+def test_a_rejected_state_also_lists_the_unfinished_actions(tmp_path):
+    assert SKIPPED in rejected(tmp_path, [CREATED, *action("start", "errored")]).message
