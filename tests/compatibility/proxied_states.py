@@ -11,6 +11,11 @@ SERVER = "http://states.invalid"
 """nyl matches only constant addresses, so OpenTofu reaches the state server's changing port as its HTTP proxy."""
 
 
+def backend(name: str) -> str:
+    """Return the block with which a module keeps its state under `SERVER`."""
+    return f'terraform {{\n  backend "http" {{ address = "{SERVER}/{name}" }}\n}}\n'
+
+
 @contextmanager
 def proxied_states(world: World) -> Iterator[StateServer]:
     """Serve the states under `SERVER` to a project's units."""

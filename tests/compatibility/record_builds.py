@@ -1,7 +1,7 @@
 """Record OpenTofu units with `prepare` and `routineReplacements`, and the plan of a release. See test_builds.py."""
 
 from tests.compatibility.declarations import declare_environment, declare_unit
-from tests.compatibility.proxied_states import SERVER, proxied_states, save_states
+from tests.compatibility.proxied_states import backend, proxied_states, save_states
 from tests.compatibility.snapshot import FIXTURE, use_fixed_url
 from tests.support.worlds.world import World
 
@@ -20,8 +20,7 @@ def record(world: World, release: str) -> None:
     """Deploy `v1` and `v2`, which replaces the task. Then commit `v3`, and save its plan."""
     declare_environment(world, "dev")
     for name, module in MODULES.items():
-        backend = f'terraform {{\n  backend "http" {{ address = "{SERVER}/{name}" }}\n}}\n'
-        world.write(f"{name}/main.tf", backend + module)
+        world.write(f"{name}/main.tf", backend(name) + module)
         spec = {"source": {"path": name}, "files": [f"{name}/**"], "env": {"passthrough": ["HTTP_PROXY"]}}
         declare_unit(world, "OpenTofu", name, spec | FIELDS[name])
     fixture = FIXTURE / release / "builds"

@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.8.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.9.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """
@@ -16,7 +16,9 @@ from tests.compatibility import (
     record_partial_override,
     record_paused,
     record_pending,
+    record_pipelines,
     record_plan_only,
+    record_rejected_state,
     record_release_records,
     record_remote_state,
     record_rollout,
@@ -25,6 +27,7 @@ from tests.compatibility import (
     record_summaries,
     record_terragrunt_adoption,
     record_tree_preview,
+    record_updates,
 )
 from tests.compatibility.recording import recording
 from tests.compatibility.snapshot import FIXTURE, save
@@ -36,7 +39,9 @@ PROJECTS = {
     "partial-override": record_partial_override.record,
     "paused": record_paused.record,
     "pending": record_pending.record,
+    "pipelines": record_pipelines.record,
     "plan-only": record_plan_only.record,
+    "rejected-state": record_rejected_state.record,
     "release-records": record_release_records.record,
     "remote-state": record_remote_state.record,
     "rollout": record_rollout.record,
@@ -45,6 +50,7 @@ PROJECTS = {
     "summaries": record_summaries.record,
     "terragrunt": record_terragrunt_adoption.record,
     "tree-preview": record_tree_preview.record,
+    "updates": record_updates.record,
 }
 
 
