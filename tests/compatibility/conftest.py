@@ -8,6 +8,7 @@ import pytest
 
 from scripts.versions import RELEASES
 from tests.compatibility.snapshot import FIXTURE, restore, use_fixed_url
+from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.suites import suite_of
 from tests.support.tools import tofu
@@ -24,16 +25,22 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 
 # Run first, because other hooks deselect some of a test's releases.
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    """Mark a test `long` with every release except its newest."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
+    """Run a test with its newest release, as a `long` test with its oldest, and with the others only if exhaustive."""
     tests = defaultdict(dict)
     for item in filter(_may_omit_releases, items):
         tests[item.function][item] = RELEASES.index(item.callspec.params["release"])
+    omitted = set()
     for cases in tests.values():
+        oldest = min(cases.values())
         newest = max(cases.values())
         for item, position in cases.items():
             if position != newest:
                 item.add_marker("long")
+            if oldest < position < newest and not IS_EXHAUSTIVE:
+                omitted.add(item)
+    config.hook.pytest_deselected(items=list(omitted))
+    items[:] = [item for item in items if item not in omitted]
 
 
 def _may_omit_releases(item: pytest.Function) -> bool:
