@@ -347,7 +347,7 @@ def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessag
 
 def _unfinished_actions_error(workdir: Workdir, addresses: list[str], cause: TerraformError) -> TerraformError:
     advice = invocation_advice(workdir.unit.environment, workdir.unit.name, addresses)
-    return TerraformError(f"{cause}; {skipped_by_retry(addresses)}; {advice}", retryable=False)
+    return TerraformError(f"{cause}; {skipped_by_retry(addresses)}; {advice}", FailureCategory.ACTION, retryable=False)
 
 
 def _rejection(
