@@ -315,6 +315,7 @@ def _forecast(forecast: ForecastBasis) -> Document:
             {
                 "fingerprintValues": forecast.fingerprint_values,
                 "provisionalValues": forecast.provisional_values or None,
+                "executionKey": None if forecast.provisional_values else forecast.execution_key,
                 "outputsRuns": forecast.outputs_runs or None,
                 "cause": forecast.stop.cause if forecast.stop else None,
             }

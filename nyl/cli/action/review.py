@@ -113,7 +113,8 @@ def _destructions(planned: _Planned) -> Iterator[tuple[str, Destruction]]:
             entry.get("changeDigest") if is_opaque else None,
         )
         if changes != ShownUnit():
-            inputs = frozenset(filter(None, map(entry.get, ("executionKey", "inputsDigest", "ownInputsDigest"))))
+            key = entry.get("executionKey") or entry.get("preview", {}).get("executionKey")
+            inputs = frozenset(filter(None, (key, entry.get("inputsDigest"), entry.get("ownInputsDigest"))))
             targets = replacement_targets(changes.resources, entry.get("resourceValues"))
             names = frozenset({unit, entry.get("movedFrom", unit)})
             yield unit, Destruction(changes, names, inputs, targets, entry.get("kind", ""))

@@ -59,7 +59,7 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
             return cls(unit.execution_key, targets)
         if unit.forecast.provisional_values or not unit.resource_values:
             return cls(unit.inputs_digest, targets)
-        return cls(unit.execution_key, targets)
+        return cls(unit.forecast.execution_key, targets)
 
 
 class ShownEnvironment(Struct, frozen=True):

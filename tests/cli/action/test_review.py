@@ -1,0 +1,74 @@
+"""Which steps compare only the outlines in their plan file."""
+
+import json
+
+import pytest
+
+from nyl.cli.action import review
+from nyl.cli.action.inputs import action_inputs
+from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
+from nyl.engine.model.results import Action, EnvironmentReport, ForecastBasis, Report, ReportKind, UnitReport
+from nyl.engine.prepare.plan_files import read_shown_files
+from nyl.engine.rules.comment_approvals import PlanComment
+from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.github.reviews import Review
+from nyl.report.documents import report_document
+from nyl.report.markdown.plan_record import Replacements
+from nyl.units.outcomes import ResourceAction, ResourceChange
+from tests.engine.rules.tables import table
+
+UNIT = {"action": "await-approval", "cause": "approval", "resources": [], "resourceValues": {"web": {"/size": "2"}}}
+
+
+def step(**inputs):
+    inputs = {"command": "reconcile", "environment": "prod", "require_review": "true"} | inputs
+    return action_inputs({f"NYL_ACTION_{name.upper()}": value for name, value in inputs.items()})
+
+
+def approval(user, environment="prod"):
+    return [Review("approved", user, frozenset({environment}))]
+
+
+@table(
+    "mode, history, unattended",
+    {
+        "no review": ("if-reviewed", [], {"prod"}),
+        "a wait timer": ("if-reviewed", approval("github-actions[bot]"), {"prod"}),
+        "an app": ("if-reviewed", approval("change-board[bot]"), set()),
+        "another job's review": ("if-reviewed", approval("mona", "staging"), set()),
+        "a failed lookup": ("if-reviewed", None, set()),
+        "a custom workflow": ("", [], set()),
+    },
+)
+def test_one_lookup_must_confirm_that_no_job_was_reviewed(mode, history, unattended, tmp_path, monkeypatch):
+    responses = [history]
+    monkeypatch.setattr(review, "_reviews", lambda *_: responses.pop())
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"environments": {"prod": {"units": {"app": UNIT}}}}))
+
+    review.with_review(step(plan_file=str(plan), compare_values=mode), tmp_path / "shown.json", process=None)
+
+    assert read_shown_files([tmp_path / "shown.json"]).unattended == unattended
+
+
+@pytest.mark.parametrize(("key", "is_approved"), [("shown", True), ("other", False)])
+def test_a_comment_approves_a_consumers_varying_replacement_if_its_expected_key_is_the_same(key, is_approved):
+    def consumer(key, time):
+        row = UnitReport("app", "OpenTofu", Action.BLOCKED, forecast=ForecastBasis(execution_key=key))
+        return replace(row, resources=shown.resources, resource_values={"archive": {"/time": time}})
+
+    shown = ShownUnit(resources=(ResourceChange("archive", ResourceAction.REPLACE),))
+    record = Replacements.of(consumer("shown", "earlier"))
+    merged = report_document(Report(ReportKind.PLAN, (EnvironmentReport("prod", (consumer(key, "later"),)),)))
+
+    [(_, planned)] = review._destructions(merged["environments"]["prod"]["units"])
+
+    comment = PlanComment(1, inputs=record.inputs, targets=record.targets)
+    assert (planned.matching(shown, comment) == shown) is is_approved
+
+
+@pytest.mark.parametrize("inputs", [{}, {"command": "plan"}, {"compare_values": "never"}])
+def test_compare_values_is_rejected_where_it_would_have_no_effect(inputs):
+    with pytest.raises(NylError, match="compare-values"):
+        step(**{"compare_values": "if-reviewed", "require_review": "false"} | inputs)
