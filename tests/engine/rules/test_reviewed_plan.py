@@ -456,4 +456,4 @@ def test_the_reviewed_inputs_cover_a_varying_plan_unless_its_text_was_required(f
 )
 def test_a_plan_may_vary_if_its_values_or_its_approved_digest_differ(permission, may_vary):
     stop = check_change(Planned("", "new", None, _changes("replace")), permission)
-    assert ReviewDecision.of(stop).stop.plan_may_vary is may_vary
+    assert stop.plan_may_vary is may_vary

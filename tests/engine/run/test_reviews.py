@@ -5,11 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from nyl.core.structs import replace
-from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.results import Action, LeavingEffect
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import Ceiling, Consent, Permission
-from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan
+from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan, ReviewedUnit
 from nyl.engine.run.reviews import Reviews, limit_work
+from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.units.commands.driver import CommandDriver
 from nyl.units.driver import Capability
 from tests.engine.builders import KEY, check, observed, uncertain, unit
@@ -48,6 +49,25 @@ def reviews(plan=None, shown=None, tip=None, *, reports_digest=False, condition=
 )
 def test_an_execution_gets_the_limits_that_its_driver_can_obey(limits, driver, expected):
     assert limits.execution(replace(check(unit("db"))["db"], driver=driver), KEY, {}) == expected
+
+
+@table(
+    "kind, is_unattended, bind, ignored",
+    {
+        "unattended": ("OpenTofu", True, "key", (True, True)),
+        "bind: plan": ("OpenTofu", True, "plan", (True, False)),
+        "reviewed": ("OpenTofu", False, "key", (False, False)),
+        "a script": ("Command", True, "key", (False, False)),
+    },
+)
+def test_only_an_unattended_terraform_plan_is_compared_by_its_outline(kind, is_unattended, bind, ignored):
+    checked = check(unit("db"))["db"]
+    approval = ApprovalPolicy(ApprovalBinding(bind))
+    checked = replace(checked, driver=Planning(), rendered=replace(checked.rendered, kind=kind, approval=approval))
+    plan = ReviewedPlan(KEY, {"db": ReviewedUnit(kind, Action.EXECUTE, KEY)}, is_unattended=is_unattended)
+    own = SimpleNamespace(review=lambda *_: ReviewDecision(limit=Permission()))
+    ceiling = replace(reviews(plan), own=own).execution(checked, KEY, {}).limit.ceiling
+    assert (ceiling.ignores_values, ceiling.ignores_copied_digest) == ignored
 
 
 @pytest.mark.parametrize(("kind", "is_limited"), [("OpenTofu", True), ("Terraform", True), ("Command", False)])

@@ -3,15 +3,35 @@
 import pytest
 
 from nyl.core.manual import VARYING_PLANS
+from nyl.github.comments import BODY_LIMIT
 from nyl.report.markdown.budget import MarkdownContext
+from nyl.report.markdown.comment import COMMENT_LIMIT
 from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.workflow_approvals import approval_steps, waiting_units
 
 
-@pytest.mark.parametrize("flag", [{}, {"planMayVary": True}])
-def test_the_steps_show_the_way_out_only_for_a_plan_that_may_vary(flag):
-    units = {"app": {"result": "awaiting-approval", "cause": "outside-plan", "changeDigest": "sha256:1", **flag}}
-    waiting = list(waiting_units(units, {}))
-    merge = approval_steps("https://example.com/nyl-approve.yml", "dev", waiting)
-    rollback = result_steps("dev", {"source": "a" * 40, "units": units}, waiting, MarkdownContext())
-    assert [VARYING_PLANS in steps for steps in (merge, rollback)] == [bool(flag)] * 2
+def stopped(**fields):
+    return {"result": "awaiting-approval", "cause": "outside-plan", "changeDigest": "sha256:1", **fields}
+
+
+def merge_steps(units):
+    return approval_steps("https://example.com/nyl-approve.yml", "dev", list(waiting_units(units, {})))
+
+
+def rollback_steps(units):
+    return result_steps("dev", {"source": "a" * 40, "units": units}, list(waiting_units(units, {})), MarkdownContext())
+
+
+@pytest.mark.parametrize(("steps", "field"), [(merge_steps, "digests"), (rollback_steps, "id")])
+def test_the_steps_offer_the_outline_only_for_a_plan_that_may_vary(steps, field):
+    text = steps({"app": stopped(outlineDigest="sha256:2", differingAttributes=["web.ami"]), "db": stopped()})
+    differences, _, approval = text.partition(f"set `{field}` to this instead")
+    assert ("`web.ami`" in differences, "\napp=sha256:2 db=sha256:1\n" in approval) == (True, True)
+    assert VARYING_PLANS not in steps({"db": stopped()})
+
+
+@pytest.mark.parametrize("count", [1, 10, 40])
+def test_both_lists_of_digests_fit_after_a_full_comment(count):
+    digest = "sha256:" + "0" * 64
+    unit = stopped(changeDigest=digest, outlineDigest=digest, differingAttributes=["a" * 500] * 50)
+    assert len(merge_steps({f"{index:030}": unit for index in range(count)}).encode()) < BODY_LIMIT - COMMENT_LIMIT

@@ -1,16 +1,15 @@
 """Which plans match their review when the plan and the apply run in two fresh clones."""
 
 import json
-import re
 import time
 from uuid import uuid4
 
 import pytest
+import yaml
 
 from tests.support import tools
-from tests.support.actions.hosting import Hosting
-from tests.support.servers.git_host import serve_git_host
-from tests.support.worlds import remote_states, stacks, terragrunt
+from tests.support.servers.slow_api import slow_api
+from tests.support.worlds import policies, remote_states, stacks, terragrunt
 from tests.support.worlds.declarations import from_unit
 
 PAGE = "approvals.md#a-plan-that-differs-each-time"
@@ -35,6 +34,12 @@ TIME_OUTPUT = 'output "at" { value = plantimestamp() }\n'
 @pytest.fixture(autouse=True)
 def _tofu():
     tools.tofu()
+
+
+@pytest.fixture(params=["OpenTofu", pytest.param("Terraform", marks=pytest.mark.long)])
+def kind(request):
+    tools.terraform()
+    return request.param
 
 
 def resources(inputs):
@@ -62,14 +67,11 @@ def review_and_apply(world, exits=0):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("kind", "program"), [("OpenTofu", "tofu"), ("Terraform", "terraform")])
-def test_only_values_that_differ_in_each_job_stop_and_prepare_deploys_them(world, kind, program):
-    tools.tool(program)
+def test_only_values_that_differ_in_each_job_stop_and_prepare_deploys_them(world, kind):
     spec = {"kind": kind, "env": {"passthrough": ["TF_VAR_session"]}}
     declare(world, MATCHING | VARYING, **spec).initialise()
-    first, second = (world.plan(**new_job(world)).unit("app")["resourceValues"] for _ in range(2))
-    assert {address.partition(".")[2] for address in first if first[address] != second[address]} == set(VARYING)
-    assert PAGE in review_and_apply(world, exits=2).stdout
+    stop = review_and_apply(world, exits=2).unit("app")
+    assert set(stop["differingAttributes"]) == {f"terraform_data.{name}.input" for name in VARYING}
 
     declare(world, MATCHING | VARYING, **spec, **WAY_OUT).commit()
     assert review_and_apply(world).verdicts() == {"app": "executed"}
@@ -126,26 +128,68 @@ def test_a_scripts_own_paths_match_but_the_times_of_its_files_do_not(world):
     world.unit("times", plan="date -r nyl.toml").initialise()
     run = review_and_apply(world, exits=2)
     assert run.verdicts() == {"paths": "executed", "times": "awaiting-approval"}
-    assert PAGE in run.stdout
+    assert approve(world, run.unit("times")["outlineDigest"], "times").verdicts()["times"] == "executed"
+
+
+def recorded_approval(world):
+    return world.stored("observed/units/app.yaml")["receipt"]["approval"]
+
+
+def approve(world, digest, unit="app", exits=0):
+    return world.reconcile("--approve", f"{unit}={digest}", exits=exits, **new_job(world))
+
+
+def test_the_outline_of_a_stop_deploys_its_commit_and_is_marked_in_the_receipt(world, kind):
+    spec = {"kind": kind, "approval": {"mode": "manual", "bind": "plan", "requireDigest": True}}
+    declare(world, VARYING, **spec).initialise()
+    stop = approve(world, world.plan().unit("app")["changeDigest"], exits=2)
+    outline = stop.unit("app")["outlineDigest"]
+    assert f"replace the digest with `{outline}`" in stop.stdout
+
+    declare(world, VARYING | {"session": '"other"'}, **spec).commit()
+    outline = approve(world, outline, exits=2).unit("app")["outlineDigest"]
+    assert stacks.resource_ids(world) == set()
+
+    approve(world, outline)
+    approval = recorded_approval(world)
+    assert (approval["digest"], approval["outline"], len(stacks.resource_ids(world))) == (outline, True, len(VARYING))
 
 
 @pytest.mark.long
-def test_the_comment_shows_the_way_out_after_which_an_unseen_deletion_still_waits(world):
-    declare(world, {"old": 1}).nyl("init", "--github")
-    world.initialise().reconcile()
-    with serve_git_host(world) as host:
-        github = Hosting(host)
-        declare(world, VARYING | {"old": 1})
-        assert (github.propose(), github.merge()) == (True, False), github.log
-        steps = github.api.comments[-1].body.partition("### Approve the changes")[2]
-        assert (PAGE in steps, "`prepare: 'true'`" in steps, "</details>" in steps) == (True, True, False)
+def test_an_outline_waives_only_the_policy_failures_that_its_stop_showed(world, kind):
+    for name in ("cost", "security"):
+        policies.policy(world, name, command=f"test ! -e {world.tmp}/{name}", enforcement="approval")
+    (world.tmp / "cost").touch()
+    declare(world, VARYING, kind=kind).initialise()
+    digest = world.plan(exits=2).unit("app")["changeDigest"]
+    outline = approve(world, digest, exits=2).unit("app")["outlineDigest"]
 
-        declare(world, VARYING | {"old": 1}, **WAY_OUT)
-        assert (github.propose(), github.merge()) == (True, True), github.log
+    (world.tmp / "security").touch()
+    approve(world, outline, exits=2)
+    (world.tmp / "security").unlink()
+    assert [each["result"] for each in approve(world, outline).unit("app")["policies"]] == ["waived", "pass"]
 
-        declare(world, VARYING, **WAY_OUT).commit(push=False)
-        assert (github.merge(), len(stacks.resource_ids(world))) == (False, len(VARYING) + 1)
-        assert PAGE not in github.log
-        [digests] = set(re.findall(r"app=sha256:\w+", github.log))
-        assert github.dispatch("nyl-approve", environment="dev", digests=digests), github.log
-        assert len(stacks.resource_ids(world)) == len(VARYING)
+
+@pytest.mark.parametrize("removal", ["deletion", pytest.param("teardown", marks=pytest.mark.long)])
+def test_a_servers_clock_stops_no_update_but_a_removal_needs_its_outline(world, kind, removal):
+    def later(*arguments, digest, exits=0):
+        api.status["restorable"] = uuid4().hex
+        return world.reconcile(*arguments, "--approve", f"app={digest}", exits=exits).unit("app")
+
+    with slow_api() as api:
+        api.status["restorable"] = "now"
+        stacks.stack(world.environment(), "app", kind=kind, approval="manual")
+        stacks.database(world, api.url, size=1).initialise().reconcile("--approve", "app")
+        stacks.database(world, api.url, size=2).commit()
+        assert later(digest=world.plan().unit("app")["changeDigest"])["result"] == "executed"
+        assert "outline" not in recorded_approval(world)
+
+        if removal == "deletion":
+            stacks.database(world, api.url, size=None).commit()
+        else:
+            world.remove("units/app.yaml").unit("other").commit()
+        stop = later("--allow-teardown", digest=world.plan().unit("app")["changeDigest"], exits=2)
+        assert api.objects
+        later("--allow-teardown", digest=stop["outlineDigest"])
+        summary = yaml.safe_load(world.message().split("\n\n")[1])
+        assert (api.objects, summary["approvals"]["app"]["outline"]) == (set(), True)

@@ -15,6 +15,8 @@ class SlowApi(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.objects = set()
         self.numbers = count(1)
+        self.status = {}
+        """Further fields of every object, which the server maintains."""
         self.changed = threading.Event()
         self.responds = threading.Event()
         self.responds.set()
@@ -68,4 +70,4 @@ class _Handler(BaseHTTPRequestHandler):
         with suppress(ConnectionError):
             self.send_response(status)
             self.end_headers()
-            self.wfile.write(json.dumps({"id": name}).encode())
+            self.wfile.write(json.dumps({"id": name, **self.server.status}).encode())

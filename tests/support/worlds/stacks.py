@@ -2,6 +2,7 @@
 
 import json
 
+from tests.support import tools
 from tests.support.worlds.declarations import resource
 
 
@@ -10,6 +11,28 @@ def module(world, name, count=1, backend="local"):
         f'terraform {{\n  backend "{backend}" {{}}\n}}\nresource "terraform_data" "{name}" {{\n  count = {count}\n}}\n'
     )
     return world.write(f"stacks/{name}/main.tf", text)
+
+
+def database(world, url, size):
+    """Write a module with one object on a `slow_api`, or with none if `size` is None."""
+    tools.providers()
+    text = f"""
+terraform {{
+  backend "local" {{}}
+}}
+provider "restapi" {{
+  uri                  = "{url}"
+  write_returns_object = true
+}}
+resource "restapi_object" "db" {{
+  count = {int(size is not None)}
+  path  = "/objects"
+  data  = jsonencode({{ size = "{size}" }})
+
+  ignore_changes_to = ["id", "restorable"]
+}}
+"""
+    return world.write("stacks/a/main.tf", text)
 
 
 def tfstate(world, name):

@@ -128,6 +128,43 @@ OTHER: dict[str, Callable[[Any], object]] = {
 }
 
 
+def database(actions=("update",), key="key", old=1, new=2, serial=1, tier="a", entry=None, **kept):
+    """Read a plan that resizes an object, and whose apply gives it another serial."""
+    kept = {"id": "db-1", "time": 1} | kept
+    before = {**kept, "disk": [{"size": old, "used": kept["time"]}], "serial": serial, "tier": "a"}
+    after = {**kept, "disk": [{"size": new, "used": kept["time"]}], "tier": tier}
+    planned = {"actions": list(actions), "before": before, "after": after, "after_unknown": {"serial": True}}
+    changes = [{"address": "aws_db.main", "change": planned, **(entry or {})}]
+    return read_plan(PLAN | {"resource_changes": changes}, destroy=False, key=key).change
+
+
+@pytest.mark.parametrize(
+    ("difference", "same_digest", "same_outline"),
+    [
+        ({"time": 2}, True, True),
+        ({"serial": 2}, True, True),
+        ({"old": 8}, False, True),
+        ({"old": True}, False, True),
+        ({"new": 8}, False, True),
+        ({"id": "db-2"}, False, False),
+        ({"tier": "b"}, False, False),
+        ({"actions": ("delete", "create")}, False, False),
+        ({"entry": {"address": "aws_db.other"}}, False, False),
+        ({"key": "other"}, True, False),
+    ],
+)
+def test_an_updates_digest_covers_its_edits_and_its_outline_their_names(difference, same_digest, same_outline):
+    first, second = database(), database(**difference)
+    assert (first.digest == second.digest, first.outline == second.outline) == (same_digest, same_outline)
+
+
+@pytest.mark.parametrize(("actions", "binds"), [(["no-op"], False), (["delete"], True), (["delete", "create"], True)])
+def test_a_destruction_binds_unchanged_attributes_but_a_move_does_not(actions, binds):
+    first, second = (database(actions, time=time, entry={"previous_address": "aws_db.old"}) for time in (1, 2))
+    assert (first.digest != second.digest, first.digest == first.former_digest) == (binds, binds)
+    assert first.outline == second.outline
+
+
 @pytest.mark.parametrize("what", SAME)
 def test_the_same_change_has_the_same_digest(what: str) -> None:
     assert digest(edited(SAME[what])) == digest(PLAN)
