@@ -14,6 +14,7 @@ from nyl.engine.model.stops import Cause
 from nyl.engine.rules.permissions import guarded
 from nyl.report.markdown.budget import MarkdownContext, joined, linked
 from nyl.report.markdown.escape import clipped, code, fence, html_code, plan_fence
+from nyl.report.markdown.heredocs import folds_well
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.plan_sections import SectionedPlan
 from nyl.report.markdown.variants import largest_fitting, shortened
@@ -155,8 +156,8 @@ def with_plans(markdown: str, units: Sequence[WaitingUnit], limit: int) -> str:
     for position, unit in enumerate(planned):
         block = _plan_block(unit)
         share = room
-        # A plan with sections shortens well, so it leaves an equal share to each of the longer plans.
-        if unit.sections:
+        # A plan that shortens well leaves an equal share to each of the longer plans.
+        if unit.sections or folds_well(unit.plan):
             share = room // (len(planned) - position)
         if len(block.encode()) > share:
             block = largest_fitting(partial(_plan_block, unit), share)
