@@ -262,8 +262,9 @@ def _edited_current_units(run: Conclusion, only: frozenset[str] | None) -> dict[
     for name, resolution in run.resolutions.items():
         if only is not None and name not in only:
             continue
+        is_deployed = resolution.status is DecisionStatus.CURRENT or resolution.decision.awaits_drift_repair
         # A skipped unit is not deployed as it is declared, so its declaration must not be recorded.
-        if resolution.status is not DecisionStatus.CURRENT or resolution.is_skipped:
+        if not is_deployed or resolution.is_skipped:
             continue
         recorded = run.ledger.snapshot.desired.get(name)
         if recorded is None:

@@ -375,3 +375,12 @@ def test_verify_checks_only_the_named_units(world: World) -> None:
     assert codes(verify(world, "--unit", "wbe", exits=1)) == ["NYL-UNIT-UNKNOWN"]
     world.unit("new").commit()
     assert findings(verify(world, "--unit", "new")) == {"new": "unverified"}
+
+
+def test_an_edit_that_runs_nothing_is_recorded_while_a_repair_waits(world: World) -> None:
+    drifting(world, driftRepair="manual")
+    verifiable(world, timeout="7m")
+    world.commit()
+    for _ in range(2):
+        assert world.reconcile(exits=2).verdicts() == {"db": "drifted"}
+    assert (world.stored("desired/units/db.yaml", "desired")["spec"]["timeout"], world.ran()) == ("7m", [])
