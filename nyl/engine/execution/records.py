@@ -42,7 +42,7 @@ from nyl.state.model.documents import (
     Work,
 )
 from nyl.state.model.snapshot import former_names
-from nyl.units.outcomes import Failed, FailureCategory, Removed, Succeeded, Uncertain
+from nyl.units.outcomes import Failed, Removed, Succeeded, Uncertain
 
 
 class RunFacts(Struct, frozen=True):
@@ -254,11 +254,11 @@ def condition_checkpoint(
             since=now,
             reason=outcome.reason,
             execution_key=document.execution_key,
-            category=str(FailureCategory.BACKEND) if outcome.has_rejected_state else None,
+            category=str(outcome.category) if outcome.category else None,
             retryable=False,
             work=work,
             unstarted=False,
-            needs_operator=outcome.has_rejected_state,
+            needs_operator=outcome.category is not None,
         )
     receipt = recorded.receipt if recorded else None
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None

@@ -164,8 +164,8 @@ def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
             tool_error=outcome.detail,
             stop=failure_stop(ended.error, outcome.category, retryable=outcome.retryable),
         )
-    if isinstance(outcome, Uncertain) and outcome.has_rejected_state:
-        return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, has_rejected_state=True))
+    if isinstance(outcome, Uncertain) and outcome.category:
+        return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, has_rejected_state=outcome.has_rejected_state))
     if ended.result is Result.UNCERTAIN:
         return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, GrantedOptions() if recovers else None))
     if ended.result is Result.TEARING_DOWN:
@@ -177,8 +177,8 @@ def condition_stop(condition: Condition, *, recovers: bool) -> Stop:
     """Return the stop for a recorded condition. If the unit `recovers`, a reconcile resolves an uncertain one."""
     if condition.state is ConditionState.FAILED:
         return failure_stop(condition.reason, condition.category, retryable=condition.retryable)
-    if condition.category == FailureCategory.BACKEND:
-        return Stop(Cause.UNCERTAIN, condition.reason, has_rejected_state=True)
+    if condition.category in (FailureCategory.BACKEND, FailureCategory.ACTION):
+        return Stop(Cause.UNCERTAIN, condition.reason, has_rejected_state=condition.category == FailureCategory.BACKEND)
     return Stop(Cause.UNCERTAIN, condition.reason, GrantedOptions() if recovers else None)
 
 

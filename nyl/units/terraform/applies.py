@@ -310,7 +310,7 @@ def _check_safe_to_retry(
     if has_rejected_state(workdir):
         raise _rejection(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
-        raise _unfinished_actions_error(workdir, unfinished, interruption) from interruption
+        raise _unfinished_actions_error(workdir, unfinished, interruption, interrupted=True) from interruption
 
 
 def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
@@ -345,9 +345,12 @@ def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessag
     return messages.actions.unfinished(plan.document or {}, changed)
 
 
-def _unfinished_actions_error(workdir: Workdir, addresses: list[str], cause: TerraformError) -> TerraformError:
+def _unfinished_actions_error(
+    workdir: Workdir, addresses: list[str], cause: TerraformError, *, interrupted: bool = False
+) -> TerraformError:
     advice = invocation_advice(workdir.unit.environment, workdir.unit.name, addresses)
-    return TerraformError(f"{cause}; {skipped_by_retry(addresses)}; {advice}", FailureCategory.ACTION, retryable=False)
+    message = f"{cause}; {skipped_by_retry(addresses)}; {advice}"
+    return TerraformError(message, FailureCategory.ACTION, retryable=False, interrupted=interrupted)
 
 
 def _rejection(

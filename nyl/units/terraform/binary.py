@@ -141,7 +141,11 @@ class TerraformError(TracedError):
     def with_effect(self) -> Failed | Uncertain:
         """The outcome of an execution or a teardown."""
         if self._interrupted:
-            return Uncertain(self._failed.message, has_rejected_state=self._failed.category is FailureCategory.BACKEND)
+            return Uncertain(
+                self._failed.message,
+                has_rejected_state=self._failed.category is FailureCategory.BACKEND,
+                has_unfinished_actions=self._failed.category is FailureCategory.ACTION,
+            )
         return replace(self._failed, started=self.started)
 
 

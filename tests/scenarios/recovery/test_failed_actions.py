@@ -96,5 +96,5 @@ def test_the_actions_of_a_cancelled_apply_are_not_forgotten(world):
     run.send_signal(signal.SIGINT)
     run.communicate()
 
-    assert 'step["seed"]' in world.nyl("reconcile", "-e", "dev", exits=3).stderr
+    assert 'step["seed"]' in world.nyl("reconcile", "-e", "dev", exits=4).stderr
     assert world.ran() == []

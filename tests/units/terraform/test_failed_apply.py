@@ -148,10 +148,9 @@ def test_the_stored_error_names_the_action_and_omits_its_command(tmp_path):
     assert failure.message == "`action.db.migrate` failed: No table"
 
 
-def test_an_interrupted_action_stops_retries(tmp_path):
-    failure = failed_apply(tmp_path, [CREATED, *action("start")], ending="kill -KILL $$")
-    assert not failure.retryable
-    assert SKIPPED in failure.message
+def test_an_interrupted_action_is_uncertain_and_stops_retries(tmp_path):
+    outcome = failed_apply(tmp_path, [CREATED, *action("start")], ending="kill -KILL $$")
+    assert (outcome.category, SKIPPED in outcome.reason) == (FailureCategory.ACTION, True)
 
 
 def test_a_rejected_state_also_lists_the_unfinished_actions(tmp_path):
