@@ -1,7 +1,7 @@
 """Read the output of `nyl plan -o json` for `nyl reconcile --plan`, `--shown` and the Action."""
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Literal, TypeVar
@@ -55,7 +55,7 @@ class _ShownDocument(Struct, frozen=True):
 class ShownPlans(Struct, frozen=True):
     """The contents of the `--shown` files."""
 
-    consents: Mapping[str, Mapping[str, Sequence[Consent]]]
+    consents: Mapping[str, Mapping[str, list[Consent]]]
     """The changes that a person saw, by environment and unit."""
     unattended: frozenset[str]
     """The environments for which the Action found that no person saw the `--plan` file."""
