@@ -59,7 +59,7 @@ def test_a_unit_that_a_hotfix_retained_is_found_and_destroyed(tmp_path: Path) ->
 def test_a_failed_teardown_is_abandoned_and_a_removed_unit_is_forgotten(tmp_path: Path) -> None:
     world = restore(tmp_path, "0.1.0+fc6d777")
 
-    world.nyl(*printed("recover", "leaving", "started"))
+    world.nyl(*printed("recover -e", "leaving", "started"))
     world.nyl(*printed("state forget", "leaving", "waiting"))
 
     verdicts = world.reconcile("-e", "leaving", exits=4).verdicts("leaving")
