@@ -1,0 +1,6 @@
+module "kms" {
+  source = "../modules/terraform-aws-kms"
+
+  description = "Orders"
+  aliases     = ["orders"]
+}
