@@ -26,7 +26,14 @@ from nyl.engine.prepare.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.states import ledger_of, state_of
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.dead_runs import imported_state
-from nyl.engine.rules.holds import repair_of, require_repairable, same_configuration, with_repair, without_repair
+from nyl.engine.rules.holds import (
+    repair_of,
+    require_repairable,
+    same_configuration,
+    stored_command,
+    with_repair,
+    without_repair,
+)
 from nyl.engine.run.transaction import Actor, DraftTransition, StateChange, StateOperation, named_units, operate, take
 from nyl.state.model.documents import DesiredUnit, Repair
 from nyl.state.model.snapshot import StateSnapshot
@@ -141,7 +148,8 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     def work(context: "UnitContext") -> _RepairResult:
         command = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
-        recorder = _RepairRecorder(workspace, document, command, reason, units.source_commit)
+        stored = stored_command(document.unit.kind, command)
+        recorder = _RepairRecorder(workspace, document, stored, reason, units.source_commit)
         record = operate(workspace, operation, recorder.record)
         faults.point(f"after the record of a repair of {unit}")
         progress = partial(workspace.progress, operation.environment)

@@ -18,7 +18,7 @@ from nyl.core.text import with_article
 from nyl.engine.model.requests import no_such_unit
 from nyl.engine.model.stops import GrantedOptions
 from nyl.engine.rules.next_steps import approving
-from nyl.project.units import ApprovalBinding, ApprovalPolicy
+from nyl.project.units import TERRAFORM_KINDS, ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (
     DeletionReason,
     DesiredUnit,
@@ -179,6 +179,14 @@ def repair_approval_reason(repair: Repair | None) -> str:
     if repair is None:
         return ""
     return f"it was {describe_repair(repair)}; its approval must include the digest of the resulting change"
+
+
+def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
+    """Return a repair's arguments for Git. An import's ID is omitted, because that of a `random_id` is its secret."""
+    words = [argument for argument in arguments if not argument.startswith("-")]
+    if kind in TERRAFORM_KINDS and words[:1] == ["import"] and words[1:]:
+        return (*arguments[:-1], "<id>")
+    return arguments
 
 
 def describe_repair(repair: Repair) -> str:

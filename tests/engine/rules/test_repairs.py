@@ -22,6 +22,7 @@ from nyl.engine.rules.holds import (
     repair_of,
     require_repairable,
     same_configuration,
+    stored_command,
     with_repair,
 )
 from nyl.engine.rules.permissions import Consent
@@ -293,3 +294,17 @@ def test_a_held_unit_reports_how_its_work_ended_and_of_its_repair_next_to_what_w
 
 def test_a_teardown_that_waits_is_not_a_repair() -> None:
     assert repair_of(observed(teardown=TeardownWait(EARLIER, NOW, "pods"))) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "arguments", "stored"),
+    [
+        ("OpenTofu", "import random_id.key c2VjcmV0", "import random_id.key <id>"),
+        ("Terraform", "import -lock=false random_id.key -2VjcmV0", "import -lock=false random_id.key <id>"),
+        ("Terraform", "import -help", "import -help"),
+        ("Terraform", "state rm random_id.key", "state rm random_id.key"),
+        ("Gadget", "import rows.csv", "import rows.csv"),
+    ],
+)
+def test_a_repair_is_stored_without_the_id_of_an_import(kind, arguments, stored):
+    assert " ".join(stored_command(kind, tuple(arguments.split()))) == stored

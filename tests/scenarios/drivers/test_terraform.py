@@ -224,6 +224,7 @@ def test_exec_imports_a_resource_that_only_a_newer_commit_declares(world: World)
     assert "--source HEAD" in world.nyl(*command, *arguments, exits=3).stderr
     world.nyl(*command, "--source", "HEAD", *arguments)
     assert "existing" in stacks.resource_ids(world)
+    assert "existing" not in world.git("log", "--all", "--patch", cwd=world.origin)
 
 
 def test_an_exec_that_leaves_the_state_unchanged_is_not_a_repair(world: World) -> None:
