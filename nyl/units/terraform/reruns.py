@@ -28,7 +28,7 @@ def only_reruns_scripts(changes: Sequence[ResourceChange], plan: _Json, plan_aga
     if not changes or not all(map(_is_rerun, changes)):
         return False
     values = _new_values(plan)
-    # Two plans in the same second would agree on `plantimestamp()`.
+    # A plain `plantimestamp()` is known to vary, which saves the second plan.
     if time := plan.get("timestamp"):
         values = {(pointer, text) for pointer, text in values if time not in text}
     if not values:
