@@ -139,7 +139,8 @@ def varying_plan_note(units: Sequence[WaitingUnit], field: str = "digests") -> s
     paragraphs = [
         "**If a value differs in each job,** such as a build's time, that approval stops again:",
         "\n".join(differences),
-        f"To accept the same changes **with any values**, set {code(field)} to this instead:",
+        "This list omits changed old values, and anything that has changed since an earlier run. Review each whole "
+        f"plan. To accept its changes **with any old and new values**, set {code(field)} to this instead:",
         fence(digests_input(outlines)),
         f"To avoid this step, see {code(VARYING_PLANS)} in nyl's manual.",
     ]
@@ -177,7 +178,7 @@ def _listed(units: Sequence[WaitingUnit]) -> list[WaitingUnit]:
 def _differences(unit: WaitingUnit, most: int) -> str:
     attributes = enumerated((code(clipped(each, _LONGEST_ATTRIBUTE)) for each in unit.differing_attributes), most)
     if not attributes:
-        return f"- {code(unit.name)} has another digest than before. Compare its plan with the earlier one."
+        return f"- {code(unit.name)} has another digest than before. Its values, objects or actions differ."
     return f"- {code(unit.name)} differs from this run's earlier plan in {attributes}."
 
 

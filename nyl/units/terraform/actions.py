@@ -67,7 +67,8 @@ def invocation_advice(environment: str, unit: str, addresses: Sequence[str]) -> 
         invoke += ", the same for each other action,"
     return (
         f"to invoke them before the retry, run `nyl hold {target} --reason 'Invoke actions'`, {invoke} and "
-        f"`nyl resume {target}`; if a newer commit corrects an action, add `--source HEAD` after `exec`; "
+        f"`nyl resume {target}`, then recover the unit; "
+        "if a newer commit corrects an action, add `--source HEAD` after `exec`; "
         f"to continue without them, run only `nyl recover {target} --retry --reason 'Skip actions'` and reconcile"
     )
 

@@ -74,6 +74,13 @@ def test_each_digest_approves_its_own_plan_and_no_other(digest, is_outline):
     assert check_change(replace(other_values, outline="other"), permission)
 
 
+def test_a_rare_attribute_is_named_before_one_that_many_resources_share():
+    values = {"mail": {"/time": "2"}, "search": {"/time": "2"}, "web": {"/ami": "2"}}
+    updates = tuple(replace(UPDATE, address=address) for address in values)
+    stop = check_change(replace(FRESH, resources=updates, values=values), Permission(Ceiling("a", updates, values={})))
+    assert stop.differing_attributes == ("web.ami", "mail.time", "search.time")
+
+
 def test_a_plan_file_with_the_former_digest_applies():
     assert check_change(FRESH, Permission(Ceiling("former"))) is None
 
