@@ -2,7 +2,7 @@
 
 import shlex
 import shutil
-from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,17 +10,12 @@ from scripts.benchmarks.measure import Program
 from scripts.soaking.modules.account import Account
 from scripts.soaking.modules.catalog import KMS, Change
 from scripts.soaking.modules.project import PROVIDERS, Case, Project
+from scripts.soaking.modules.sampling import CommandSampler
 from tests.scenarios.drivers.recipes.servers import moto
 from tests.scenarios.team.changes import TOFU_SETTINGS
-from tests.support import tools
 from tests.support.servers.s3 import CREDENTIALS
 
-_TIMED_TOFU = """\
-#!/bin/bash
-for word; do [[ $word = -* ]] || break; done
-TIMEFORMAT="$word %U %S"
-{{ time {tofu} "$@" 2>&3; }} 3>&2 2>>{log}
-"""
+_SAMPLING_SECONDS = 0.05
 
 
 @dataclass(frozen=True)
@@ -28,8 +23,9 @@ class Cost:
     """CPU seconds, including the provider's but not moto's."""
 
     total: float
-    commands: dict[str, list[float]]
-    """The calls of each OpenTofu command."""
+    commands: dict[str, float]
+    """The share of each OpenTofu command."""
+    output: str
 
 
 def measure(directory: Path, checkouts: Path, release: Path | None) -> dict[str, Cost]:
@@ -47,22 +43,17 @@ def measure(directory: Path, checkouts: Path, release: Path | None) -> dict[str,
         original = project.world.clone("original") / KMS.root
         project.write(Change.EDIT)
         project.world.commit()
-        log = _time_commands(project)
 
+        plan = _run(project.in_terminal("plan", "--preview", "-o", "json"))
         plan_file = directory / "plan.json"
-        sample, plan = project.in_terminal("plan", "--preview", "-o", "json", exits=(2,)).capture()
-        plan_file.write_text(plan)
-        costs = {"nyl plan": _take(log, sample.cpu)}
-        sample = project.in_terminal("reconcile", "--plan", str(plan_file)).once()
-        costs["nyl reconcile"] = _take(log, sample.cpu)
+        plan_file.write_text(plan.output)
+        reconcile = _run(project.in_terminal("reconcile", "--plan", str(plan_file)))
         assert account.read(KMS) == [KMS.edit.new]
 
-        seconds = _tofu(project, original, "init", f"-backend-config=path={project.state_file(KMS.root)}")
-        seconds += _tofu(project, original, "plan", "-out=plan")
-        seconds += _tofu(project, original, "apply", "plan")
-        costs["OpenTofu"] = _take(log, seconds)
+        backend = shlex.quote(f"-backend-config=path={project.state_file(KMS.root)}")
+        baseline = _run(_shell(project, original, f"tofu init {backend} && tofu plan -out=plan && tofu apply plan"))
         assert account.read(KMS) == [KMS.edit.old]
-    return costs
+    return {"nyl plan": plan, "nyl reconcile": reconcile, "OpenTofu": baseline}
 
 
 def _remove_shortcuts(project: Project) -> None:
@@ -77,29 +68,19 @@ def _remove_shortcuts(project: Project) -> None:
 
 def _lock_provider(project: Project) -> None:
     root = project.world.root / KMS.root
-    _tofu(project, root, "init", "-backend=false")
+    _shell(project, root, "tofu init -backend=false").once()
     shutil.rmtree(root / ".terraform")
 
 
-def _time_commands(project: Project) -> Path:
-    """Put a `tofu` on PATH that logs the CPU of each call, and return its log."""
-    world = project.world
-    log = world.tmp / "tofu.log"
-    script = world.tmp / "timed/tofu"
-    world.write(str(script), _TIMED_TOFU.format(tofu=shlex.quote(str(tools.tofu())), log=shlex.quote(str(log))), 0o755)
-    world.environ["PATH"] = f"{script.parent}:{world.environ['PATH']}"
-    return log
+def _shell(project: Project, root: Path, script: str) -> Program:
+    return Program(("sh", "-c", script), root, project.world.environ | CREDENTIALS)
 
 
-def _tofu(project: Project, root: Path, *arguments: str) -> float:
-    return Program(("tofu", *arguments), root, project.world.environ | CREDENTIALS).once().cpu
-
-
-def _take(log: Path, total: float) -> Cost:
-    """Read and delete the log."""
-    commands = defaultdict(list)
-    for line in log.read_text().splitlines():
-        command, user, system = line.split()
-        commands[command].append(float(user) + float(system))
-    log.unlink()
-    return Cost(total, dict(commands))
+def _run(program: Program) -> Cost:
+    sampler = CommandSampler()
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(program.capture)
+        while wait([running], _SAMPLING_SECONDS).not_done:
+            sampler.sample()
+    sample, output = running.result()
+    return Cost(sample.cpu, sampler.totals, output)

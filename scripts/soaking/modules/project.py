@@ -79,13 +79,13 @@ class Project(DeployedProject):
         runner.stand_ins["aws-actions/configure-aws-credentials"] = self._account.log_in
         return runner
 
-    def in_terminal(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> Program:
+    def in_terminal(self, *arguments: str) -> Program:
         """Return a nyl command that an administrator runs on `main`."""
         self.world.git("checkout", "--force", "-Bmain", "origin/main")
         release = self._case.release
         program = release / ".venv/bin/nyl" if release else nyl_executable()
         command = (str(program), *arguments, "-e", ENVIRONMENT)
-        return Program(command, self.world.root, self.world.environ | CREDENTIALS, exits)
+        return Program(command, self.world.root, self.world.environ | CREDENTIALS)
 
     def state_file(self, root: str) -> Path:
         return self.cloud / f"{root}.tfstate"

@@ -16,12 +16,11 @@ def approvals_table(result: Result) -> Iterator[str]:
 
 
 def cost_table(costs: Mapping[str, Cost]) -> Iterator[str]:
-    yield "\nCPU seconds of one edit (calls)"
+    yield "\nCPU seconds of one edit"
     yield _row("", costs)
     for command in dict.fromkeys(command for cost in costs.values() for command in cost.commands):
-        columns = [cost.commands.get(command, []) for cost in costs.values()]
-        yield _row(f"tofu {command}", (f"{sum(calls):.1f} ({len(calls)})" for calls in columns))
-    yield _row("other", (f"{cost.total - sum(map(sum, cost.commands.values())):.1f}" for cost in costs.values()))
+        yield _row(f"tofu {command}", (f"{cost.commands.get(command, 0):.1f}" for cost in costs.values()))
+    yield _row("other", (f"{cost.total - sum(cost.commands.values()):.1f}" for cost in costs.values()))
     yield _row("total", (f"{cost.total:.1f}" for cost in costs.values()))
     baseline = costs["OpenTofu"].total
     reconcile = costs["nyl reconcile"].total
