@@ -140,7 +140,8 @@ def varying_plan_note(units: Sequence[WaitingUnit], field: str = "digests") -> s
         "**If a value differs in each job,** such as a build's time, that approval stops again:",
         "\n".join(differences),
         "This list omits changed old values, and anything that has changed since an earlier run. Review each whole "
-        f"plan. To accept its changes **with any old and new values**, set {code(field)} to this instead:",
+        "plan. To accept its changes **with any old and new values**, and any plan of a Command, "
+        f"set {code(field)} to this instead:",
         fence(digests_input(outlines)),
         f"To avoid this step, see {code(VARYING_PLANS)} in nyl's manual.",
     ]

@@ -74,11 +74,11 @@ def test_each_digest_approves_its_own_plan_and_no_other(digest, is_outline):
     assert check_change(replace(other_values, outline="other"), permission)
 
 
-def test_a_rare_attribute_is_named_before_one_that_many_resources_share():
+def test_each_attribute_is_named_once_before_any_is_repeated():
     values = {"mail": {"/time": "2"}, "search": {"/time": "2"}, "web": {"/ami": "2"}}
     updates = tuple(replace(UPDATE, address=address) for address in values)
     stop = check_change(replace(FRESH, resources=updates, values=values), Permission(Ceiling("a", updates, values={})))
-    assert stop.differing_attributes == ("web.ami", "mail.time", "search.time")
+    assert stop.differing_attributes == ("mail.time", "web.ami", "search.time")
 
 
 def test_a_plan_file_with_the_former_digest_applies():
