@@ -34,7 +34,6 @@ _BY_MESSAGE = {
     "No value for required variable": "set the variable in `spec.variables`, `spec.varFiles` or `spec.env`",
 }
 _BY_CATEGORY: dict[str | None, str] = {
-    FailureCategory.ACTION: "fix the error, invoke the unfinished actions that you need",
     FailureCategory.CREDENTIALS: "set the credentials that the error names",
     FailureCategory.LOCKED: "wait until the lock is released",
     FailureCategory.OWNERSHIP: "resolve the ownership conflict",

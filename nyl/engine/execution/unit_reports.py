@@ -24,7 +24,7 @@ from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.attempts import is_reverted
 from nyl.engine.rules.attestations import declared_statuses, undeclared_reports
 from nyl.engine.rules.conditions import about_teardown, condition_warning
-from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain
+from nyl.engine.rules.decision import DecisionStatus, failure_stop, is_uncertain, with_category
 from nyl.engine.rules.drift import drift_of, drift_warnings, health_of
 from nyl.engine.rules.evidence import adoptable_run
 from nyl.engine.rules.holds import (
@@ -63,6 +63,7 @@ _ACTIONS = {
     DecisionStatus.DRIFTED: Action.BLOCKED,
     DecisionStatus.AWAITING_APPROVAL: Action.AWAIT_APPROVAL,
 }
+_NEED_A_PERSON = (FailureCategory.BACKEND, FailureCategory.ACTION)
 _STATES = {
     DecisionStatus.CURRENT: UnitState.CURRENT,
     DecisionStatus.READY: UnitState.READY,
@@ -165,7 +166,7 @@ def finished_report(ended: Ended, kind: str, *, recovers: bool) -> UnitReport:
             stop=failure_stop(ended.error, outcome.category, retryable=outcome.retryable),
         )
     if isinstance(outcome, Uncertain) and outcome.category:
-        return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, has_rejected_state=outcome.has_rejected_state))
+        return replace(report, stop=with_category(Stop(Cause.UNCERTAIN, ended.error), outcome.category))
     if ended.result is Result.UNCERTAIN:
         return replace(report, stop=Stop(Cause.UNCERTAIN, ended.error, GrantedOptions() if recovers else None))
     if ended.result is Result.TEARING_DOWN:
@@ -177,8 +178,8 @@ def condition_stop(condition: Condition, *, recovers: bool) -> Stop:
     """Return the stop for a recorded condition. If the unit `recovers`, a reconcile resolves an uncertain one."""
     if condition.state is ConditionState.FAILED:
         return failure_stop(condition.reason, condition.category, retryable=condition.retryable)
-    if condition.category in (FailureCategory.BACKEND, FailureCategory.ACTION):
-        return Stop(Cause.UNCERTAIN, condition.reason, has_rejected_state=condition.category == FailureCategory.BACKEND)
+    if condition.category in _NEED_A_PERSON:
+        return with_category(Stop(Cause.UNCERTAIN, condition.reason), condition.category)
     return Stop(Cause.UNCERTAIN, condition.reason, GrantedOptions() if recovers else None)
 
 
@@ -389,8 +390,8 @@ def _stop_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Stop 
     if stop.cause is Cause.FAILED:
         return stop
     condition = observed.condition if observed else None
-    if condition is not None and condition.category == FailureCategory.BACKEND:
-        return replace(stop, has_rejected_state=True)
+    if condition is not None and condition.category in _NEED_A_PERSON:
+        return with_category(stop, condition.category)
     needs_operator = condition is not None and condition.needs_operator
     if _recovers(unit, resolution) and not needs_operator:
         return replace(stop, lifted_by=GrantedOptions())

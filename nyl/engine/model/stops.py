@@ -127,6 +127,8 @@ class Stop(Struct, frozen=True):
     """For a held unit, whether the hold keeps a change that was made outside nyl."""
     has_rejected_state: bool = False
     """For a failed or uncertain unit, whether its new resources must be imported before a retry."""
+    has_unfinished_actions: bool = False
+    """For a failed or uncertain unit, whether a retry would skip a Terraform action."""
 
     @property
     def needs_consent(self) -> bool:

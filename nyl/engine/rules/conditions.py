@@ -164,6 +164,8 @@ def _held_warning(environment: str, unit: UnitReport, stop: Stop) -> Diagnostic:
 def _uncertain_warning(environment: str, unit: UnitReport, stop: Stop, preview_step: CommandLine | None) -> Diagnostic:
     if stop.has_rejected_state:
         fix = _import_and_retry(environment, unit.unit, preview_step)
+    elif stop.has_unfinished_actions:
+        fix = _invoke_and_retry(environment, unit.unit, preview_step)
     elif stop.needs_consent:
         fix = Sentence("check what the execution did; ", execution_step(environment, unit.unit, stop))
     elif preview_step is not None:
@@ -197,6 +199,8 @@ def _failed_warning(
         step = Sentence(step, " if you have not already")
     if stop.has_rejected_state:
         fix = _import_and_retry(environment, unit.unit, preview_step)
+    elif stop.has_unfinished_actions:
+        fix = _invoke_and_retry(environment, unit.unit, preview_step)
     elif preview_step is not None:
         fix = preview_retry(step, unit.unit, preview_step)
     else:
@@ -219,6 +223,20 @@ def _import_and_retry(environment: str, unit: str, preview_step: CommandLine | N
         Sentence("if that reports the failed run's lock, first run ", unlock),
         Sentence("then run ", resume, ", followed by ", preview_step or retry),
         f"for ID formats, replacements and unfinished resources, see {REJECTED_STATE}",
+    )
+
+
+def _invoke_and_retry(environment: str, unit: str, preview_step: CommandLine | None) -> str:
+    """Return the fix for unfinished Terraform actions, which no later plan invokes."""
+    hold = command("hold", environment, unit=unit, reason=REASON)
+    invoke = replace(command("exec", environment, unit=unit), argument="-- apply -auto-approve -invoke='<address>'")
+    resume = command("resume", environment, unit=unit)
+    retry = preview_step or Sentence(retry_command(environment, unit), " and ", command("reconcile", environment))
+    return Clauses(
+        Sentence("check what the actions did, fix the cause, and run ", hold),
+        Sentence("run ", invoke, " for each action, with `--source HEAD` after `exec` if a newer commit corrects it"),
+        Sentence("then run ", resume, ", followed by ", retry),
+        Sentence("to continue without the actions, run only ", retry),
     )
 
 

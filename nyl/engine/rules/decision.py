@@ -272,7 +272,16 @@ def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -
     """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
     cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
     lifted_by = GrantedOptions() if retryable else None
-    return Stop(cause, reason, lifted_by, has_rejected_state=category == FailureCategory.BACKEND)
+    return with_category(Stop(cause, reason, lifted_by), category)
+
+
+def with_category(stop: Stop, category: str | None) -> Stop:
+    """Add the work that a person has to do before the retry of a failed or uncertain unit."""
+    return replace(
+        stop,
+        has_rejected_state=category == FailureCategory.BACKEND,
+        has_unfinished_actions=category == FailureCategory.ACTION,
+    )
 
 
 def permit(candidate: Candidate, rules: RunRules) -> Decision:

@@ -4,7 +4,6 @@ Terraform's state does not record actions. Once a resource has changed, no later
 `after_update` actions, so an automatic retry would succeed without them.
 """
 
-import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -57,20 +56,6 @@ class ActionProgress:
 def skipped_by_retry(addresses: Sequence[str]) -> str:
     """Return the clause of an error that lists the unfinished actions."""
     return f"a retry skips these unfinished actions: {enumerated(f'`{address}`' for address in addresses)}"
-
-
-def invocation_advice(environment: str, unit: str, addresses: Sequence[str]) -> str:
-    """Explain how to run the unfinished actions, and how to continue without them."""
-    target = f"-e {environment} --unit {unit}"
-    invoke = f"`nyl exec {target} -- apply -auto-approve -invoke={shlex.quote(addresses[0])}`"
-    if len(addresses) > 1:
-        invoke += ", the same for each other action,"
-    return (
-        f"to invoke them before the retry, run `nyl hold {target} --reason 'Invoke actions'`, {invoke} and "
-        f"`nyl resume {target}`, then recover the unit; "
-        "if a newer commit corrects an action, add `--source HEAD` after `exec`; "
-        f"to continue without them, run only `nyl recover {target} --retry --reason 'Skip actions'` and reconcile"
-    )
 
 
 def _reported_invocation(hook: Mapping[str, Any]) -> _Invocation:

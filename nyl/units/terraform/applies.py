@@ -17,7 +17,7 @@ from nyl.core.text import abridged, enumerated
 from nyl.core.tool_result import ToolResult
 from nyl.units.context import UnitContext
 from nyl.units.outcomes import FailureCategory, ResourceAction, ResourceChange
-from nyl.units.terraform.actions import ActionProgress, invocation_advice, skipped_by_retry
+from nyl.units.terraform.actions import ActionProgress, skipped_by_retry
 from nyl.units.terraform.binary import TerraformError, may_hold_ephemeral_variables, release
 from nyl.units.terraform.changes import (
     is_supported_format,
@@ -310,14 +310,14 @@ def _check_safe_to_retry(
     if has_rejected_state(workdir):
         raise _rejection(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
-        raise _unfinished_actions_error(workdir, unfinished, interruption, interrupted=True) from interruption
+        raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
 
 
 def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
     """Return the error for a failed apply whose state was saved. Raises TerraformError if the state is locked."""
     action_error = _action_error(workdir, messages)
     if unfinished := _unfinished_actions(workdir, plan, messages):
-        return _unfinished_actions_error(workdir, unfinished, action_error or workdir.failed("apply", result))
+        return _unfinished_actions_error(unfinished, action_error or workdir.failed("apply", result))
     return action_error or command_error(workdir, "apply", result)
 
 
@@ -346,10 +346,9 @@ def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessag
 
 
 def _unfinished_actions_error(
-    workdir: Workdir, addresses: list[str], cause: TerraformError, *, interrupted: bool = False
+    addresses: list[str], cause: TerraformError, *, interrupted: bool = False
 ) -> TerraformError:
-    advice = invocation_advice(workdir.unit.environment, workdir.unit.name, addresses)
-    message = f"{cause}; {skipped_by_retry(addresses)}; {advice}"
+    message = f"{cause}; {skipped_by_retry(addresses)}"
     return TerraformError(message, FailureCategory.ACTION, retryable=False, interrupted=interrupted)
 
 

@@ -268,11 +268,13 @@ def test_a_recorded_failure_is_not_reported_as_a_new_one() -> None:
     ]
 
 
-def test_the_fix_for_a_rejected_state_imports_before_it_retries() -> None:
-    condition = replace(failed(), category="backend", retryable=False)
+@pytest.mark.parametrize("condition", [failed(), replace(uncertain(), needs_operator=True)])
+@pytest.mark.parametrize(("category", "step"), [("backend", "-- import"), ("action", "-invoke=")])
+def test_the_fix_imports_or_invokes_before_it_retries(condition, category, step) -> None:
+    condition = replace(condition, category=category, retryable=False)
     warning = condition_warning("dev", status(built(observed(condition=condition))))
     assert warning is not None
-    assert warning.fix.index("-- import") < warning.fix.index("--retry")
+    assert warning.fix.index(step) < warning.fix.index("--retry")
 
 
 @pytest.mark.parametrize("has_drift", [True, False])

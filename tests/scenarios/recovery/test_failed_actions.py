@@ -51,7 +51,7 @@ def invoked(world):
 
 def printed_commands(run):
     [failure] = [each for each in run.json["environments"]["dev"]["diagnostics"] if each["code"] == "NYL-UNIT-FAILED"]
-    return re.findall(r"`nyl ([^`]+)`", failure["message"] + failure["fix"])
+    return re.findall(r"`nyl ([^`]+)`", failure["fix"])
 
 
 def test_consumers_wait_until_the_printed_commands_have_invoked_the_actions(world):
@@ -60,10 +60,10 @@ def test_consumers_wait_until_the_printed_commands_have_invoked_the_actions(worl
     assert "schema.sql: No such file" in comment.read_text()
     assert 'step["seed"]`' in comment.read_text()
     declare(world, "after_create", "true").commit()
-    hold, invoke, resume, _, recover, reconcile = printed_commands(world.reconcile(exits=3))
+    hold, invoke, resume, recover, reconcile, *_ = printed_commands(world.reconcile(exits=3))
     assert world.ran() == []
 
-    invoke = invoke.replace("exec", "exec --source HEAD")
+    invoke = invoke.replace("exec", "exec --source HEAD").replace("<address>", 'action.local_command.step["migrate"]')
     for line in (hold, invoke, invoke.replace("migrate", "seed"), resume, recover, reconcile):
         world.nyl(*shlex.split(line))
 
@@ -73,7 +73,7 @@ def test_consumers_wait_until_the_printed_commands_have_invoked_the_actions(worl
 def test_recover_alone_continues_without_the_actions(world):
     declare(world, "before_update", "true").initialise().reconcile()
     declare(world, "after_update", "false").commit()
-    *_, skip, _, _ = printed_commands(world.reconcile(exits=3))
+    *_, skip, _ = printed_commands(world.reconcile(exits=3))
     world.nyl(*shlex.split(skip))
     assert world.reconcile().verdicts()["db"] == "executed"
     assert invoked(world) == []

@@ -5,7 +5,6 @@ import json
 import pytest
 
 from nyl.units.outcomes import FailureCategory
-from nyl.units.remedies import remedy
 from nyl.units.terraform.applies import run_apply
 from nyl.units.terraform.binary import Binary, TerraformError
 from nyl.units.terraform.plans import SavedPlan
@@ -140,7 +139,7 @@ def test_an_apply_is_retried_unless_that_would_skip_an_action(tmp_path, messages
     failure = failed_apply(tmp_path, messages, shown=ACTION_PLAN, printed=printed)
     assert failure.retryable is not is_skipped
     assert (SKIPPED in failure.message) is is_skipped
-    assert ("invoke" in remedy(failure.message, failure.category)) is is_skipped
+    assert (failure.category is FailureCategory.ACTION) is is_skipped
 
 
 def test_the_stored_error_names_the_action_and_omits_its_command(tmp_path):
