@@ -231,6 +231,10 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
             if report := messages.failure_report():
                 error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
             raise
+    # Terraform also exits with 0 if a signal stops its last action.
+    if unfinished := messages.actions.unfinished(plan.document or {}, messages.written() if result.cancelled else ()):
+        cause = TerraformError(f"{workdir.binary.program} apply was interrupted")
+        raise _unfinished_actions_error(unfinished, cause, interrupted=True)
     return messages
 
 

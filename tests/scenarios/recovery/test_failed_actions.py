@@ -87,10 +87,17 @@ def test_an_action_that_fails_before_its_resource_is_retried(world):
     assert (invoked(world), world.ran()) == (["migrate", "seed"], ["app"])
 
 
-def test_the_actions_of_a_cancelled_apply_are_not_forgotten(world):
+def test_completed_actions_release_the_consumers(world):
+    declare(world, "after_create", "true").initialise().reconcile()
+    assert (invoked(world), world.ran()) == (["migrate", "seed"], ["app"])
+
+
+@pytest.mark.parametrize("during", ["migrate", "seed"])
+def test_the_actions_of_a_cancelled_apply_are_not_forgotten(world, during):
     started = world.tmp / "started"
     os.mkfifo(started)
-    declare(world, "after_create", f"echo > {started} && exec sleep 60").initialise()
+    check = f"if [ ${{each.key}} = {during} ]; then echo > {started} && exec sleep 60; fi"
+    declare(world, "after_create", check).initialise()
     run = world.start("reconcile", "-e", "dev")
     started.read_text()
     run.send_signal(signal.SIGINT)

@@ -147,8 +147,9 @@ def test_the_stored_error_names_the_action_and_omits_its_command(tmp_path):
     assert failure.message == "`action.db.migrate` failed: No table"
 
 
-def test_an_interrupted_action_is_uncertain_and_stops_retries(tmp_path):
-    outcome = failed_apply(tmp_path, [CREATED, *action("start")], ending="kill -KILL $$")
+@pytest.mark.parametrize("ending", ["kill -KILL $$", "exit 0"])
+def test_an_interrupted_action_is_uncertain_and_stops_retries(tmp_path, ending):
+    outcome = failed_apply(tmp_path, [CREATED, *action("start")], ending=ending)
     assert (outcome.category, SKIPPED in outcome.reason) == (FailureCategory.ACTION, True)
 
 
