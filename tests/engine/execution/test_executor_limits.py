@@ -1,7 +1,7 @@
 """A driver that does not confirm its plan is limited through a separate plan and its digest."""
 
 from nyl.engine.execution.executor import apply_within
-from nyl.engine.rules.permissions import Permission
+from nyl.engine.rules.permissions import Ceiling, Permission
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange, Succeeded
 from tests.units.building import Bench
 
@@ -29,3 +29,12 @@ def test_a_plan_outside_the_limit_is_reported(tmp_path):
 
 def test_a_plan_that_changes_after_its_check_is_not_applied(tmp_path):
     assert "changed after it was checked" in _apply(tmp_path, ResourceAction.UPDATE, "other").reason
+
+
+def test_a_stop_masks_a_secret_in_the_name_of_a_differing_attribute(tmp_path):
+    context = Bench(tmp_path).context
+    context.mask("hunter2-token")
+    updates = (ResourceChange("web", ResourceAction.UPDATE),)
+    planned = Planned("text", "new", None, updates, values={"web": {"/users/hunter2-token": "2"}}, outline="outline")
+    outcome = apply_within(Permission(Ceiling("old", updates, values={})), context, lambda: planned, Succeeded)
+    assert outcome.differing_attributes == ("web.users.***",)

@@ -120,3 +120,11 @@ def test_another_type_with_only_unknown_values_is_drift(either):
     either.write(LOCAL + script("timestamp()") + 'resource "random_pet" "db" { prefix = terraform_data.sync.id }')
     either.applied()
     assert "replace random_pet.db" in either.check().detail
+
+
+@pytest.mark.tools
+def test_a_time_in_whole_seconds_is_clean_however_fast_the_plans_are(either):
+    either.write(LOCAL + script('formatdate("YYYYMMDDhhmmss", plantimestamp())', "timestamp()"))
+    either.applied()
+    for _ in range(3):
+        assert_clean(either)
