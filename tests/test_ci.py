@@ -22,6 +22,16 @@ def test_long(): pass
 @pytest.mark.long
 def test_other(): pass
 """
+SKIPPING = """\
+import pytest
+def test_call(): pytest.skip("no tool")
+@pytest.mark.skipif(True, reason="not root")
+def test_mark(): pass
+@pytest.mark.only_if(False, reason="another store")
+def test_inapplicable(): pass
+@pytest.mark.only_if(True, reason="this store")
+def test_applicable(): pass
+"""
 
 
 @pytest.fixture
@@ -71,17 +81,32 @@ def test_a_full_run_omits_no_test(run, arguments):
     assert "omit" not in output
 
 
+def pytest_output(directory, *options, **environ):
+    command = [sys.executable, "-m", "pytest", *options]
+    environ["PYTHONPATH"] = str(ROOT)
+    return subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True).stdout
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", ["-n0", "-n2"])
 def test_each_selected_long_test_is_counted_once(tmp_path, workers):
     (tmp_path / "test_sample.py").write_text(SAMPLE)
-    options = ["-p", "tests.support.long_tests", "--omit-long", "-k", "not other", workers]
-    command = [sys.executable, "-m", "pytest", *options]
 
-    result = subprocess.run(command, cwd=tmp_path, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True)
+    output = pytest_output(tmp_path, "-p", "tests.support.long_tests", "--omit-long", "-k", "not other", workers)
 
-    assert "\nLong tests omitted: 1\n" in result.stdout
-    assert " 1 passed" in result.stdout
+    assert "\nLong tests omitted: 1\n" in output
+    assert " 1 passed" in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("ci", "summary"),
+    [("", "1 passed, 3 skipped, 1 deselected"), ("true", "1 failed, 1 passed, 1 deselected, 2 errors")],
+)
+def test_every_kind_of_skip_fails_in_ci(tmp_path, ci, summary):
+    (tmp_path / "test_sample.py").write_text(SKIPPING)
+    (tmp_path / "test_module.py").write_text("import pytest\npytest.importorskip('absent')\n")
+    assert summary in pytest_output(tmp_path, "-p", "tests.support.skips", "--continue-on-collection-errors", CI=ci)
 
 
 def test_the_tools_are_installed_once_and_only_for_stages_that_need_them(run):

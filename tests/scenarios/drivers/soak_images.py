@@ -19,7 +19,7 @@ from tests.support.worlds.world import World
 GUIDE = "docs/guide/images.md"
 NAME = "{{ environment.metadata.name }}"
 DOCKERFILE = "FROM {registry}/shell\nWORKDIR /app\nRUN head -c 16 /dev/urandom > dependencies\nCOPY main .\n"
-needs_containerd = pytest.mark.skipif(STORE != "containerd", reason="the classic image store lacks this feature")
+needs_containerd = pytest.mark.only_if(STORE == "containerd", reason="the classic image store lacks this feature")
 
 
 class Shop(World):
@@ -181,7 +181,7 @@ def test_the_guides_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
     promote(first, "--revision", good, "--reason", "Roll back")
 
 
-@pytest.mark.skipif(STORE != "classic", reason="0.6.0 cannot build with the containerd image store of Docker 28")
+@pytest.mark.only_if(STORE == "classic", reason="0.6.0 cannot build with the containerd image store of Docker 28")
 def test_an_upgrade_builds_nothing_and_a_rollback_deploys_the_earlier_digest(shop: Shop, engine: DockerEngine) -> None:
     def run_release(*arguments: str) -> None:
         engine.docker("system", "prune", "--all", "--force")
