@@ -1,0 +1,67 @@
+"""Report the objects that a rollback removes from a published tree, and explain how to keep a volume.
+
+A hold would keep the volume too, but also the broken image, because one unit publishes both.
+"""
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses, Sentence
+from nyl.core.text import enumerated
+from nyl.engine.model.results import UnitReport
+from nyl.units.outcomes import ResourceAction, ResourceChange
+
+_ANNOTATIONS = (
+    "argocd.argoproj.io/sync-options=Prune=false,Delete=false",
+    "argocd.argoproj.io/compare-options=IgnoreExtraneous",
+)
+"""The first keeps the object. Without the second, its Application would stay out of sync."""
+
+
+def keep_commands(changes: Iterable[ResourceChange]) -> list[str]:
+    """Return the shell commands that stop Argo CD from deleting a plan's volumes, one per namespace and type."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for change in changes:
+        if volume := change.volume:
+            groups.setdefault((volume.namespace, volume.resource), []).append(volume.name)
+    commands = []
+    for (namespace, resource), names in groups.items():
+        scope = ["-n", namespace] if namespace else []
+        # The object may already have sync options, as a large CRD does.
+        commands.append(shlex.join(["kubectl", *scope, "annotate", resource, *names, *_ANNOTATIONS, "--overwrite"]))
+    return commands
+
+
+def keep_step(changes: Iterable[ResourceChange], approval: str = "") -> str:
+    """Return how to keep a plan's volumes, followed by its `approval`, or "" if it removes none."""
+    commands = " and ".join(f"`{line}`" for line in keep_commands(changes))
+    if not commands:
+        return ""
+    return Clauses(
+        Sentence("to keep the data, first run ", commands),
+        approval,
+        "without access to the cluster, merge a revert that keeps these objects instead",
+    )
+
+
+def planned_volume_warnings(environment: str, units: Iterable[UnitReport]) -> Iterator[Diagnostic]:
+    """Warn about each unit that removes a volume in the plan of a rollback."""
+    for unit in units:
+        changes = [change for change in unit.resources or () if change.volume]
+        if changes:
+            message = f"the rollback of unit {unit.unit} would {enumerated(changes)}, which can lose data"
+            fix = keep_step(changes)
+            yield Diagnostic(Code.OBJECTS_REMOVED, message, fix, Severity.WARNING, environment, unit.unit)
+
+
+def removal_warnings(environment: str, unit: str, changes: Sequence[ResourceChange]) -> Iterator[Diagnostic]:
+    """List the objects that a publication has removed. Volumes come first, because a long list is shortened."""
+    removed = [change for change in changes if change.action is ResourceAction.DELETE]
+    if not removed:
+        return
+    removed.sort(key=lambda change: change.volume is None)
+    message = f"unit {unit} removed {enumerated(change.address for change in removed)} from its published tree"
+    fix = "if you still need one, deploy a commit that declares it; Argo CD can prune any object without `Prune=false`"
+    yield Diagnostic(Code.OBJECTS_REMOVED, message, fix, Severity.WARNING, environment, unit)
