@@ -14,8 +14,6 @@ from tests.support.worlds import stacks
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
-pytestmark = pytest.mark.long
-
 HISTORY, ROLL_BACK, FORCE, FIX, ADD_COMMIT, HOLD, PUBLISH, STATUS, WITHOUT_ACTIONS, RESET, PROMOTE = (
     block.text for block in blocks("docs/operations/outage.md") if block.language == "sh"
 )
@@ -112,6 +110,7 @@ def test_a_current_clone_rolls_back_and_keeps_an_added_resource(shop):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("changes_db", [False, True])
 def test_an_outdated_clone_rolls_back(shop, changes_db):
     if changes_db:
@@ -127,6 +126,7 @@ def test_an_outdated_clone_rolls_back(shop, changes_db):
     assert shop.version() == "v3"
 
 
+@pytest.mark.long
 def test_a_clone_that_pulled_before_the_deployment_forces_its_revert(shop):
     shop.web("v2").commit()
     shop.paste("git pull")
@@ -138,6 +138,7 @@ def test_a_clone_that_pulled_before_the_deployment_forces_its_revert(shop):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_the_printed_steps_keep_a_fix_that_was_released_after_the_rollback(shop):
     shop.web("v2").release()
     shop.paste(FORCE)
@@ -146,6 +147,7 @@ def test_the_printed_steps_keep_a_fix_that_was_released_after_the_rollback(shop)
     assert shop.after_next_merge() == ("v3", "small")
 
 
+@pytest.mark.long
 def test_another_clone_that_imports_an_offline_rollback_keeps_it(shop):
     shop.web("v2").release()
     shop.paste(FORCE + PUBLISH)
@@ -157,6 +159,7 @@ def test_another_clone_that_imports_an_offline_rollback_keeps_it(shop):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_an_outdated_clone_deploys_a_fix_once_it_has_the_missing_commit(shop):
     shop.add_orders().release()
     shop.enlarge()
@@ -169,6 +172,7 @@ def test_an_outdated_clone_deploys_a_fix_once_it_has_the_missing_commit(shop):
     assert shop.after_next_merge() == ("v1", "large")
 
 
+@pytest.mark.long
 def test_the_printed_steps_keep_uncommitted_changes(shop):
     shop.web("v2").release()
     shop.paste(FORCE)
@@ -178,6 +182,7 @@ def test_the_printed_steps_keep_uncommitted_changes(shop):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_recover_names_its_unit_after_a_partial_rollback(shop):
     shop.web("v2").add_orders().release()
     shop.paste(FORCE + PUBLISH + "git pull\nnyl reconcile -e prod --source v1 --no-destroy --unit web")
@@ -185,6 +190,7 @@ def test_recover_names_its_unit_after_a_partial_rollback(shop):
     assert "--unit web` to continue it" in recovered.stderr
 
 
+@pytest.mark.long
 def test_a_revert_keeps_both_a_rollback_and_a_later_fix(shop):
     shop.web("v2").release()
     with shop.outage():
@@ -201,6 +207,7 @@ def test_a_revert_keeps_both_a_rollback_and_a_later_fix(shop):
     assert shop.after_next_merge() == ("v1", "large")
 
 
+@pytest.mark.long
 def test_a_clone_with_a_current_state_and_an_outdated_branch_deletes_nothing(shop):
     shop.add_orders().release()
     shop.enlarge()
@@ -212,6 +219,7 @@ def test_a_clone_with_a_current_state_and_an_outdated_branch_deletes_nothing(sho
     assert stacks.resource_ids(shop, "prod") == shop.released
 
 
+@pytest.mark.long
 def test_an_outdated_branch_deploys_a_fix_that_declares_the_newer_resource_again(shop):
     shop.add_orders().release()
     shop.enlarge()
@@ -222,6 +230,7 @@ def test_an_outdated_branch_deploys_a_fix_that_declares_the_newer_resource_again
     assert stacks.resource_ids(shop, "prod") == shop.released
 
 
+@pytest.mark.long
 def test_a_clone_deploys_a_fix_after_a_rebase_onto_the_commit_that_nyl_fetched(shop):
     shop.add_orders().release()
     shop.enlarge()
@@ -235,6 +244,7 @@ def test_a_clone_deploys_a_fix_after_a_rebase_onto_the_commit_that_nyl_fetched(s
     assert stacks.resource_ids(shop, "prod") == shop.released
 
 
+@pytest.mark.long
 def test_an_outdated_clone_still_stops_after_an_interrupted_plan(shop):
     shop.add_orders().release()
     wrapper = shop.tmp / "interrupting/tofu"
@@ -249,6 +259,7 @@ def test_an_outdated_clone_still_stops_after_an_interrupted_plan(shop):
     assert shop.paste("nyl reconcile -e prod --local").unit("db", "prod")["cause"] == "outdated-clone"
 
 
+@pytest.mark.long
 def test_a_current_clone_deletes_a_resource_without_a_digest(shop):
     shop.add_orders().release()
     shop.paste(f"git pull\ngit rm {ORDERS}")
@@ -257,6 +268,7 @@ def test_a_current_clone_deletes_a_resource_without_a_digest(shop):
     assert len(stacks.resource_ids(shop, "prod")) == 1
 
 
+@pytest.mark.long
 def test_a_job_repeats_the_rollback_if_the_state_is_protected(shop):
     shop.web("v2").release()
     rule = shop.origin / "hooks/pre-receive"
@@ -273,12 +285,14 @@ def test_a_job_repeats_the_rollback_if_the_state_is_protected(shop):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_a_terminal_rolls_back_if_only_actions_is_down(shop):
     shop.web("v2").release()
     shop.paste(WITHOUT_ACTIONS)
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_outdated", [False, True])
 def test_a_promoted_environment_rolls_back(tmp_path, is_outdated):
     shop = Shop(tmp_path, is_promoted=True)
@@ -294,6 +308,7 @@ def test_a_promoted_environment_rolls_back(tmp_path, is_outdated):
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_a_promoted_environment_keeps_a_rollback_that_a_plain_run_followed(tmp_path):
     shop = Shop(tmp_path, is_promoted=True)
     shop.web("v2").release()
@@ -308,6 +323,7 @@ def test_a_promoted_environment_keeps_a_rollback_that_a_plain_run_followed(tmp_p
     assert shop.after_next_merge() == ("v1", "small")
 
 
+@pytest.mark.long
 def test_a_promoted_revert_keeps_both_a_rollback_and_a_hotfix(tmp_path):
     shop = Shop(tmp_path, is_promoted=True)
     shop.web("v2").release()
