@@ -130,15 +130,18 @@ def test_a_module_that_is_copied_to_another_environment_is_named_after_it(world:
 
 
 @pytest.mark.slow
-def test_the_pasted_lines_pass_the_secret_of_an_existing_workflow_to_the_unit(world: World) -> None:
-    world.write("app/main.tf", root("app") + 'variable "analyst" { default = null }\n')
+@pytest.mark.parametrize("default", ["", pytest.param("default = null", marks=pytest.mark.long)])
+def test_the_pasted_lines_pass_the_secret_of_an_existing_workflow_to_the_unit(world: World, default: str) -> None:
+    world.remove("nyl.toml").write("app/main.tf", root("app") + f'variable "analyst" {{ {default} }}\n')
     world.write(".github/workflows/deploy.yml", "env:\n  TF_VAR_analyst: ${{ secrets.ANALYST }}\n")
-    unit = discover(world, "--kind", "OpenTofu", "-e", "prod")["app"]
-    assert [each["status"] for each in unit["environments"]] == ["review"]
+    printed = world.nyl("discover", "--write", "--kind", "OpenTofu", "-e", "prod").stderr
+    assert "ANALYST" not in (world.root / "nyl.toml").read_text()
 
-    unit_line, setting, _ = re.findall("`(.+?)`", unit["review"][0]["fix"])
-    edited = unit["yaml"].replace("  env:\n", f"  env:\n    {unit_line}\n")
-    world.write(unit["file"], edited).write("nyl.toml", f"[github]\n{setting}\n")
+    [setting] = re.findall(r"(?s)# \.github/workflows/deploy\.yml:2\n.*?\]", printed)
+    unit_line = "".join(re.findall("`(passthrough.+?)`", printed))
+    assert bool(unit_line) == bool(default)
+    edited = (world.root / "units/app.yaml").read_text().replace("  env:\n", f"  env:\n    {unit_line}\n")
+    world.write("units/app.yaml", edited).write("nyl.toml", f"[github]\n{setting}\n")
     world.nyl("init", "--github", "--plan-only", "--action", "acme/nyl@v1")
 
     job = yaml.safe_load((world.root / PLAN_WORKFLOW).read_text())["jobs"]["plan"]

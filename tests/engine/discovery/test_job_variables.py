@@ -14,7 +14,7 @@ from nyl.engine.discovery.job_variables import (
 )
 from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
-from nyl.units.terraform.discovery import AdoptionProblem, RootModule
+from nyl.units.terraform.discovery import AdoptionProblem, RootModule, review_warnings
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
@@ -74,24 +74,25 @@ def test_encodings_and_line_endings_do_not_change_the_result(encoding: str, newl
     assert [(each.location.line, each.source) for each in find_job_variables("f", content)] == [(2, "secrets.USER")]
 
 
-def test_github_values_come_with_their_location_and_the_lines_to_paste() -> None:
-    [review] = reviews({WORKFLOW: f"{SECRET}TF_VAR_TAG: ${{{{ vars.TF_VAR_TAG }}}}\nTF_VAR_undeclared: a\n"})
-    assert review.problem.endswith(f":\ntag ({WORKFLOW}:2)\nuser ({WORKFLOW}:1)")
-    assert "`env: {passthrough: [TF_VAR_tag, TF_VAR_user]}` under spec;" in review.fix
-    assert '`secrets = ["TF_VAR_user=USER"]` and `variables = ["TF_VAR_tag"]`' in review.fix
-    assert not review.disables
+def test_only_a_variable_that_the_unit_does_not_request_needs_an_edit_of_the_unit() -> None:
+    workflow = f"{SECRET}TF_VAR_TAG: ${{{{ vars.TF_VAR_TAG }}}}\nTF_VAR_undeclared: a\n"
+    required, with_default = reviews({WORKFLOW: workflow}, env={"optional": ["TF_VAR_tag"]})
+    assert required.problem.endswith(f":\ntag ({WORKFLOW}:2)")
+    assert "passthrough" not in required.fix
+    assert with_default.fix == f"add `passthrough: [TF_VAR_user]` under spec.env; {required.fix}"
+    assert not with_default.disables
+
+
+def test_the_advice_about_image_tags_is_printed_once() -> None:
+    problems = [*reviews({WORKFLOW: "TF_VAR_user: a"}), *reviews({WORKFLOW: "TF_VAR_tag: a"})]
+    warnings = review_warnings(("app", problem) for problem in problems)
+    assert ["image tag" in warning.fix for warning in warnings] == [True, False]
 
 
 def test_a_literal_value_is_never_repeated() -> None:
     [review] = reviews({"Makefile": "plan:\n\ttofu plan -var user=correct-horse\n"})
     assert "user (Makefile:2)" in review.problem
     assert "correct-horse" not in repr(review)
-
-
-def test_differing_secrets_are_listed_for_each_environment() -> None:
-    [review] = reviews({WORKFLOW: SECRET + "TF_VAR_user: ${{ secrets.PROD_USER }}"})
-    assert "under each environment's [github.environments.NAME]" in review.fix
-    assert "USER" not in review.fix
 
 
 def test_a_required_variable_that_a_job_sets_is_reported_once() -> None:
@@ -126,15 +127,15 @@ def test_get_env_without_a_default_needs_a_value(value: str, is_reported: bool) 
     assert bool(list(root.review_required_variables({"EXPORTED"}))) == is_reported
 
 
-def test_jobs_that_disagree_give_no_lines_to_paste() -> None:
+def test_a_literal_in_another_job_is_still_reported() -> None:
     [review] = reviews({WORKFLOW: SECRET + "TF_VAR_user: admin"})
     assert f"user ({WORKFLOW}:1, {WORKFLOW}:2)" in review.problem
-    assert "secrets =" not in review.fix
+    assert "copy the values" in review.fix
 
 
 def test_a_line_that_only_reads_the_variable_does_not_disagree() -> None:
     [review] = reviews({WORKFLOW: f"{SECRET}run: test -n $TF_VAR_user"})
-    assert "TF_VAR_user=USER" in review.fix
+    assert "from GitHub" in review.problem
 
 
 def test_the_pasted_lines_keep_the_default_env_and_repeat_no_setting() -> None:
