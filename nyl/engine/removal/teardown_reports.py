@@ -17,6 +17,7 @@ from nyl.engine.model.results import Action, Leaving, LeavingEffect, Result, Uni
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.removal.leaving import Settlement, TeardownRecord, remaining_resources
 from nyl.engine.rules.approvals import approve_option
+from nyl.engine.rules.conditions import hold_stop
 from nyl.engine.rules.decision import is_uncertain
 from nyl.engine.rules.declarations import RecordedKinds, spared_since
 from nyl.engine.rules.holds import HeldDeclaration, effective_policy, held_detail, repair_of, with_pending
@@ -295,11 +296,11 @@ class Deletions(Struct, frozen=True, dict=True):
         observed = self.observed_of(name)
         if verdict is UnitState.RUNNING:
             return None
-        hold = Stop(Cause.HELD, hold_reason=self.ledger.hold_reason(name))
+        hold = hold_stop(self.ledger.snapshot, self.ledger.hold_reason(name))
         if decision is None:
             return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
         if decision.status is TeardownStatus.HELD:
-            return hold
+            return replace(hold, defers_teardown=True)
         if decision.stop is not None or isinstance(verdict, Action):
             return decision.stop
         if observed is None:

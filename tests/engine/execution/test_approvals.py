@@ -57,7 +57,7 @@ def test_a_unit_that_changed_its_kind_is_approved_for_the_teardown_of_what_it_wa
 @pytest.mark.parametrize(
     ("status", "reported", "fix"),
     [
-        (DecisionStatus.BLOCKED, "only after its dependencies have run; why", "repeat this command"),
+        (DecisionStatus.BLOCKED, "only after its dependencies have run", "repeat this command"),
         (DecisionStatus.HELD, "does not lift the hold", "nyl resume -e dev --unit db"),
         (DecisionStatus.FAILED, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),
         (DecisionStatus.UNCERTAIN, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),
@@ -69,6 +69,7 @@ def test_an_approval_that_cannot_make_its_unit_run_is_reported(status: DecisionS
     (warning,) = bound.warnings
     assert (warning.code.value, warning.severity) == ("NYL-APPROVAL-INVALID", Severity.WARNING)
     assert reported in warning.message
+    assert "why" not in warning.message  # the reason from the start of the run may be outdated
     assert fix in warning.fix
     assert bound.executions == {}
 

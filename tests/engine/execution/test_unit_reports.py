@@ -1,3 +1,4 @@
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -8,7 +9,7 @@ from nyl.core.structs import replace
 from nyl.engine.execution.unit_reports import condition_warnings, plan_verdict, status_verdict, unit_order
 from nyl.engine.model.results import LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Stop
-from nyl.engine.rules.conditions import condition_warning
+from nyl.engine.rules.conditions import condition_warning, hold_stop
 from nyl.engine.rules.decision import failure_stop
 from nyl.engine.rules.teardown import TeardownIntent, with_teardown_request
 from nyl.project.resources import EnvironmentSource
@@ -283,3 +284,12 @@ def test_a_hold_that_keeps_drift_is_lifted_after_the_code_has_the_change(has_dri
     warning = condition_warning("dev", held)
     assert warning is not None
     assert ("first add it to the code" in warning.fix) is has_drift
+
+
+@pytest.mark.parametrize(
+    ("reason", "pause", "is_advised"), [("incident", None, False), ("rollback", None, True), ("incident", "yes", True)]
+)
+def test_only_a_hold_in_a_rollback_is_lifted_after_the_fix(reason, pause, is_advised):
+    stop = hold_stop(SimpleNamespace(pause=pause, promotions={}), reason)
+    warning = condition_warning("dev", UnitReport("db", "OpenTofu", Result.HELD, detail="it changed", stop=stop))
+    assert ("rollback" in warning.fix) is is_advised

@@ -371,3 +371,20 @@ def test_a_held_file_without_an_incarnation_is_removed_after_the_resume_once_it_
     assert estate.plan(exits=0).verdicts() == {"cache": "release"}
     assert results(estate.reconcile()) == {"cache": "removed"}
     assert "units/cache.yaml" not in estate.nyl("state", "show", "-e", "dev").stdout
+
+
+@pytest.mark.long
+def test_the_teardown_of_a_held_unit_is_reported_as_a_request(world: World) -> None:
+    world.environment().unit("cache", teardown=["true"]).unit("worker", dependsOn=["cache"]).initialise().reconcile()
+    cache = ("-e", "dev", "--unit", "cache")
+    world.nyl("hold", *cache, "--reason", "incident")
+    shown = " ".join(world.nyl("teardown", *cache).stderr.split())
+    assert "Teardown requested: 1 held. `cache` will be torn down after you resume it." in shown
+    assert (shown.count("destroy"), "create it again" in shown) == (1, False)
+
+    world.nyl(*re.findall("cancel the request with `nyl (.*?)`", shown)[0].split())
+    world.nyl("resume", *cache)
+    assert world.reconcile().verdicts()["cache"] == "current"
+    immediate = world.nyl("teardown", *cache, "--hold").stderr
+    assert "destroys unit cache" in immediate
+    assert "Teardown complete" in immediate

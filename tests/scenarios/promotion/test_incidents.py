@@ -108,6 +108,26 @@ def test_a_retry_continues_the_rollback_of_a_promotion(promoted: World) -> None:
 
 
 @pytest.mark.long
+def test_a_promotion_warns_about_a_pause_unless_it_rolls_back(promoted: World) -> None:
+    good = deploy(promoted, "v1")
+    deploy(promoted, "v2")
+    promoted.reconcile("-e", "prod", "--source", good)
+    assert "NYL-ENVIRONMENT-PAUSED" in promoted.report("promote", pipeline.PATH).codes
+    promoted.write("README.md", "Unrelated").commit()
+    promoted.reconcile()
+    assert "NYL-ENVIRONMENT-PAUSED" in promoted.report("promote", pipeline.PATH).codes
+    rollback = promoted.report("promote", pipeline.PATH, "--revision", good, "--reason", "rollback")
+    assert "NYL-ENVIRONMENT-PAUSED" not in rollback.codes
+
+
+@pytest.mark.long
+def test_a_routine_retry_does_not_mention_rollbacks(following: World) -> None:
+    deploy(following, "v1", fails=True)
+    retried = following.nyl("recover", "-e", "prod", "--unit", "migrate", "--retry", "--reason", "timeout")
+    assert "No unit was run. Run `nyl reconcile -e prod` to continue." in " ".join(retried.stderr.split())
+
+
+@pytest.mark.long
 def test_a_retry_continues_a_rollback_with_source(following: World) -> None:
     older = commit_version(following, "v1", fails=True)
     deploy(following, "v2", fails=True)

@@ -89,6 +89,7 @@ def test_the_printed_import_leaves_exactly_one_of_each_resource(world, api, back
     spec = {"source": {"path": "infra"}, "backend": backend.backend("db")}
     world.write("units/db.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "db", spec)).environment()
     world.write("infra/main.tf", MODULE.format(api=api.url, names='["old"]')).initialise().reconcile()
+    laptop = world.clone("laptop")
     world.write("infra/main.tf", MODULE.format(api=api.url, names='["old", "jobs", "mail"]')).commit()
 
     backend.is_expired = lambda: len(api.objects) > 1
@@ -102,26 +103,26 @@ def test_the_printed_import_leaves_exactly_one_of_each_resource(world, api, back
     backend.is_expired = lambda: False
     shutil.rmtree(world.project / ".git/nyl/backups")
     world.write("README.md", "Unrelated").commit()
-    laptop = world.clone("laptop")
 
     def run(line, exits=0):
         return world.nyl(*shlex.split(line), cwd=laptop, exits=exits)
 
-    later = json.loads(run("reconcile -e dev --output json", exits=3).stdout)["environments"]["dev"]
+    later = world.reconcile(exits=3).environment()
     [failure] = [each for each in later["diagnostics"] if each["code"] == "NYL-UNIT-FAILED"]
-    hold, record, unlock, resume, recover, reconcile = re.findall(r"`nyl ([^`]+)`", failure["fix"])
+    hold, record, unlock, resume, recover, plan, reconcile = re.findall(r"`nyl ([^`]+)`", failure["fix"])
     ids = logged_ids(failed.stderr)
     imports = [
         record.replace("<address>", address).replace("<id>", f"/objects/{ids[address]}")
         for address in re.findall(r"`(\S+)` with the ID in the log", failure["message"])
     ]
+    world.git(*re.findall(r"`git (\w+)`", failure["fix"]), cwd=laptop)
     run(hold)
     locked = run(imports[0], exits=3)
     run(unlock.replace("<lock>", re.search(r"ID=([\w-]+)", locked.stdout + locked.stderr)[1]))
     for line in (*imports, resume, recover):
         run(line)
-    digest = re.search(r"db=sha256:\w+", run("plan -e dev --unit db", exits=(0, 2)).stdout)[0]
-    run(f"{reconcile} --approve {digest}")
+    digest = re.search(r"db=(sha256:\w+)", run(plan, exits=(0, 2)).stdout)[1]
+    run(reconcile.replace("<digest>", digest))
 
     [queues] = json.loads(backend.states["/db"])["resources"]
     recorded = sorted(instance["attributes"]["id"] for instance in queues["instances"])
