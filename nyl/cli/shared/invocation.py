@@ -289,13 +289,26 @@ def print_documents(operation: str, output: str, find: Callable[[Workspace], Map
 
 def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: ReportKind, view: View) -> Exit:
     """Run the request and print its report. In GitHub Actions, look up the approvers."""
+    return run_units(lambda workspace: act(workspace, request, approver_lookup(workspace, request)), kind, view)
+
+
+def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) -> Exit:
+    """Run an operation that executes units. A signal cancels it at a safe point."""
+    cancellation = CancellationToken()
+    with cancelling_signals(cancellation.cancel):
+        return run_operation(on_trusted_checkout(reporting_approvers(act)), kind, view, cancellation=cancellation)
+
+
+def run_plan(act: Callable[[Workspace], Report], view: View) -> Exit:
+    """Run a plan. A signal stops it and its tools immediately."""
     cancellation = CancellationToken()
 
-    def run(workspace: Workspace) -> Report:
-        return act(workspace, request, approver_lookup(workspace, request))
+    def interrupt(number: int) -> None:
+        cancellation.cancel(number)
+        raise KeyboardInterrupt
 
-    with cancelling_signals(cancellation.cancel):
-        return run_operation(on_trusted_checkout(reporting_approvers(run)), kind, view, cancellation=cancellation)
+    with cancelling_signals(interrupt):
+        return run_operation(on_trusted_checkout(act), ReportKind.PLAN, view, cancellation=cancellation)
 
 
 def run_state_operation(operation: "StateOperation", act: Callable[[Workspace], Report], output: str) -> Exit:
