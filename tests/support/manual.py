@@ -71,10 +71,14 @@ def steps(page: str) -> Iterator[Step]:
         if language == "sh":
             yield Step(text)
         elif language == "console":
-            parts = _PROMPT.split(text)
-            yield from map(Step, parts[1::2], parts[2::2])
+            yield from transcript_steps(text)
         elif file := _FILE.match(text):
             yield Step(f'mkdir -p "$(dirname {file[1]})" && printf %s {shlex.quote(text)} > {file[1]}')
+
+
+def transcript_steps(text: str) -> Iterator[Step]:
+    parts = _PROMPT.split(text)
+    return map(Step, parts[1::2], parts[2::2])
 
 
 def follow(tmp_path: Path, *parts: str | Step, environ: Mapping[str, str] | None = None) -> str:

@@ -19,7 +19,7 @@ from nyl.engine.model.results import (
 from nyl.report.html.page import html_text
 from nyl.state.model.documents import Hold
 from tests.report.html.reports import NOW, environment, large, small, status
-from tests.support import tools
+from tests.support.browser import chromium
 
 pytestmark = pytest.mark.tools
 
@@ -27,17 +27,13 @@ if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
 Visit = Callable[..., "Page"]
-FLAGS = [f"--disable-{name}" for name in ("gpu", "quic", "background-networking", "component-update", "sync")]
 MARKUP = "</script></svg>\"'><img src=x onerror=alert(1)>{{7*7}}&amp;"
 
 
 @pytest.fixture(scope="module")
 def browser() -> "Iterator[Browser]":
-    program = tools.tool("chromium", "run `scripts/tools --system`")
-    from playwright.sync_api import sync_playwright
-
-    with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=program, args=FLAGS)
+    with chromium() as started:
+        yield started
 
 
 @pytest.fixture
