@@ -13,6 +13,7 @@ from nyl.core.exits import Exit
 from nyl.git.repository import Repository
 
 if TYPE_CHECKING:
+    from nyl.engine.model.results import Report
     from nyl.git.client_hooks.installation import HookStatus
     from nyl.git.refs import PushedRef
 
@@ -106,7 +107,29 @@ def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[st
 
     process = surroundings()
     repository = Repository.discover(process.cwd, process.environ, process.clock)
-    return emit(Report(ReportKind.OPERATION, operation=f"hooks-{verb}", details=act(repository)), Form(output))
+    report = Report(ReportKind.OPERATION, operation=f"hooks-{verb}", details=act(repository))
+    if verb == "install":
+        return emit(report, Form(output), as_text=_installed_text)
+    return emit(report, Form(output))
+
+
+def _installed_text(report: "Report") -> str:
+    from nyl.git.client_hooks.installation import HookState
+    from nyl.report.terminal import wrapped
+
+    details = report.details
+    hook = details["hook"]
+    if details["state"] == HookState.INSTALLED:
+        sentences = [f"Installed the pre-push hook at {hook}."]
+    elif details["state"] == HookState.CALLED:
+        sentences = [f"The pre-push hook at {hook} already runs nyl."]
+    else:
+        sentences = [f"Git does not run nyl's pre-push hook. Check that {hook} is executable and calls it."]
+    if "before" in details:
+        sentences.append(f"Your previous hook, now at {details['before']}, runs first.")
+    if "misplaced" in details:
+        sentences.append(f"Git does not run the copy at {details['misplaced']}.")
+    return "".join(f"{row}\n" for sentence in sentences for row in wrapped(sentence))
 
 
 def _state_of(status: "HookStatus") -> dict[str, str]:

@@ -20,8 +20,12 @@ def test_the_commands_report_where_the_hook_is_and_what_it_runs_first(world: Wor
     reported = {"state": "other-hook", "hook": str(hook)}
     assert world.report("hooks", "status").json["details"] == reported
     installed = {"state": "installed", "hook": str(hook), "before": f"{hook}.before-nyl"}
-    for verb in ("install", "install", "status"):
+    for verb in ("install", "status"):
         assert world.report("hooks", verb).json["details"] == installed
+    assert world.nyl("hooks", "install").stdout.splitlines() == [
+        f"Installed the pre-push hook at {hook}.",
+        f"Your previous hook, now at {hook}.before-nyl, runs first.",
+    ]
     assert world.report("hooks", "uninstall").json["details"] == {"removed": [str(hook)], **reported}
     assert hook.read_text() == "#!/bin/sh\n"
 
