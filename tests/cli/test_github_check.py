@@ -195,7 +195,7 @@ def test_a_remote_on_another_host_needs_the_repository_option(world: World, chec
 @pytest.mark.parametrize(
     ("stages", "expected"),
     [
-        (GitHubSettings().stages, ["prod-eu"]),
+        (GitHubSettings().stages, ["live", "prod-eu"]),
         (("dev", "prod-eu", "live"), ["live", "prod-eu"]),
         (("dev", "*"), ["live", "prod-eu", "qa"]),
     ],

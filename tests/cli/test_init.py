@@ -5,11 +5,15 @@ import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
 
-from nyl.project.scaffold.github_workflows import action_from_direct_url
+from nyl.cli.init import _text
+from nyl.project.scaffold.github_workflows import PlacedWorkflows, action_from_direct_url
+from nyl.project.scaffold.initialize import Initialized
+from nyl.report.terminal import formatting_for
 from tests.support.environment import nyl_executable
 from tests.support.worlds.world import World
 
@@ -81,7 +85,7 @@ def test_workflows_and_hooks_are_not_written_through_symlinks(world: World, name
     link.parent.mkdir(exist_ok=True)
     shutil.rmtree(link, ignore_errors=True)
     link.symlink_to(outside)
-    report = world.report("init", "--github", "--hooks", exits=1)
+    report = world.environment().unit("a").report("init", "--github", "--hooks", exits=1)
     assert report.codes == {"NYL-HOOK-REFUSED" if "hooks" in name else "NYL-PATH-REFUSED"}
     assert list(outside.iterdir()) == []
 
@@ -166,3 +170,12 @@ def test_a_kubernetes_project_can_be_published_at_once(world: World, has_remote:
     application = world.git(*show, "deploy/dev:dev/_nyl/catalog/application.argoproj.io/argocd/hello.yaml")
     assert yaml.safe_load(application)["spec"]["syncPolicy"]["retry"] == {"limit": 1}
     assert "already has the DeploymentTarget dev" in world.nyl("init", "--kubernetes", cwd=new, exits=(1,)).stderr
+
+
+def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:
+    workflows = PlacedWorkflows("main", tuple(PATHS), (), plans_together=True, unawaited=("ci.yml",))
+    with formatting_for(Mock(closed=False), {"COLUMNS": "45"}):
+        lines = _text(Path(), Initialized(Path("shop"), (), False), None, workflows, None).splitlines()
+    assert [line for line in lines if len(line) > 45] == ["  git add . :/.github && git commit -m 'Add nyl workflows'"]
+    assert all(line.count("`") % 2 == 0 for line in lines)
+    assert {line.split()[0] for line in lines[lines.index("Next:") + 1 :]} == {"#", "git", "nyl"}

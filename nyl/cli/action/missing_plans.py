@@ -1,0 +1,45 @@
+"""Warn about the parts of a project that the generated workflows cannot plan."""
+
+from collections.abc import Iterator
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Location, Problems, Severity
+from nyl.core.manual import TREE_DIFFS
+from nyl.core.text import enumerated
+from nyl.project.loading.discovery import Project
+from nyl.project.units import PUBLICATION_KIND
+
+
+def has_enabled_unit(project: Project) -> bool:
+    """Return whether any environment has a unit to plan."""
+    return any(project.render_adding(each, Problems()).units for each in project.environments.values())
+
+
+def missing_plan_warnings(project: Project) -> Iterator[Diagnostic]:
+    """Warn about targets in a project without a publication unit, and about a project without an enabled unit."""
+    targets = project.kubernetes.target_names()
+    if targets and not any(unit.kind == PUBLICATION_KIND for unit in project.units):
+        yield _warning(
+            f"The workflows do not plan or publish the manifests of {enumerated(targets)}, because the project has no "
+            f"{PUBLICATION_KIND} unit.",
+            f"run `nyl diff-tree` in a separate workflow; see {TREE_DIFFS}",
+        )
+    if has_enabled_unit(project):
+        return
+    selected = [unit for environment in project.environments.values() for unit in project.selected(environment)]
+    if selected:
+        yield _warning(
+            "Pull requests will have no plan, because every unit is disabled.",
+            "complete a unit's spec, following any comments in its file, and set `spec.enabled` to true",
+            selected[0].location,
+        )
+    elif project.units or not targets:
+        yield _warning(
+            "Pull requests will have no plan, because no environment has a unit.",
+            "add an environment that selects a unit with `nyl create`, or run `nyl discover --write`",
+            Location(project.config.file),
+        )
+
+
+def _warning(message: str, fix: str, location: Location | None = None) -> Diagnostic:
+    return Diagnostic(Code.SELECTION_EMPTY, message, fix, Severity.WARNING, location=location)
