@@ -228,3 +228,24 @@ def test_a_root_that_is_deleted_with_its_unit_is_named_without_a_state(world, gi
     world.remove("db/main.tf").remove("units/db.yaml")
     [comment] = new_comments(github)
     assert "deletes `db`, but nyl plans no teardown for it" in comment
+
+
+@pytest.mark.long
+def test_an_empty_state_gets_an_alert_and_still_deploys(world, github):
+    alert = "state is empty** for `app` (workspace `default`)"
+    state = world.tmp / "app.tfstate"
+    world.remove("nyl.toml").write("live/dev/app/main.tf", MODULE % state).commit()
+    world.nyl("discover", "--write", "--kind", "OpenTofu")
+    world.nyl("init", "--github", "--plan-only", "--action", "OWNER/nyl@v1")
+    assert alert in new_comments(github)[0]
+    world.git("push", "origin", "main")
+
+    world.write("README.md", "# Shop\n")
+    assert alert not in "".join(new_comments(github))
+    world.git("push", "origin", "main")
+
+    world.nyl("init", "--github", "--action", "OWNER/nyl@v1")
+    assert alert in new_comments(github)[0]
+    world.nyl("state", "init", "-e", "dev")
+    assert github.merge(), github.log
+    assert "terraform_data" in state.read_text()

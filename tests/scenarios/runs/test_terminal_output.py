@@ -84,6 +84,7 @@ def test_a_plan_shows_its_diff_once_and_setup_output_only_on_failure(world: Worl
     assert screen(world, "plan", "-e", "dev") == (
         "Plan for dev at 0123abcd Declare\n\n"
         "+ app (OpenTofu) will run: not deployed yet\n"
+        "  Its Terraform state is empty (workspace default).\n"
         "    # terraform_data.a[0] will be created\n"
         '    + resource "terraform_data" "a" {\n'
         "        + id = (known after apply)\n"
