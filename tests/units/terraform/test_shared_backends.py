@@ -33,3 +33,11 @@ def test_environments_that_only_shared_backend_files_name_need_a_review(director
     first = infer_deployments(Layout(roots, arguments))[0]
     assert first.environment == "dev"
     assert any("shared backend files" in each.problem for each in first.problems) == needs_review
+
+
+def test_alternative_backend_files_need_their_own_environments():
+    arguments = files("app/{}.tfbackend", "bucket", module="app") + files(
+        "app/app-{}.tfbackend", "bucket", module="app"
+    )
+    first = infer_deployments(Layout([RootFacts("app", is_backend_complete=False)], arguments))[0]
+    assert any(each.disables and "each needs its own environment" in each.fix for each in first.problems)
