@@ -3,6 +3,7 @@
 import threading
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -106,6 +107,18 @@ def test_a_slot_is_reused_and_each_unit_finds_a_fresh_checkout(world: World, tmp
         assert files(slot.prepare(part)[MAIN]) == ["b.txt", "nyl.toml"]
         assert slot.prepare(whole)[MAIN].joinpath("a.txt").read_text() == "a"
         assert not (directory / "left.txt").exists()
+    pool.close()
+
+
+@pytest.mark.parametrize(("free", "is_kept"), [(63 << 20, False), (64 << 20, True)])
+def test_a_nearly_full_disk_keeps_no_checkout(world: World, tmp_path: Path, free: int, is_kept: bool) -> None:
+    world.commit()
+    pool = SlotPool(lambda: tmp_path / "slots", 1, world.environ)
+    for _ in range(2):
+        with patch("shutil.disk_usage", return_value=Mock(free=free)), pool.slot() as slot:
+            file = slot.prepare(placed(world))[MAIN] / "nyl.toml"
+            assert file.exists()
+        assert file.exists() == is_kept
     pool.close()
 
 
