@@ -19,7 +19,8 @@ def merge_steps(units):
 
 
 def rollback_steps(units):
-    return result_steps("dev", {"source": "a" * 40, "units": units}, list(waiting_units(units, {})), MarkdownContext())
+    section = {"source": "a" * 40, "units": units}
+    return result_steps("dev", section, list(waiting_units(units, {})), MarkdownContext(), {})
 
 
 @pytest.mark.parametrize(("steps", "field"), [(merge_steps, "digests"), (rollback_steps, "id")])

@@ -47,6 +47,8 @@ class Hosting:
         self.workspace = self.world.root
         """The checkout of the last job."""
         self._run_ids = count(1)
+        self._attempts: dict[int, int] = {}
+        self._dispatched: list[tuple[WorkflowRun, str, Mapping[str, str], list[StepsRun]]] = []
 
     def propose(self, into: str = "main", fork: str | None = None) -> bool:
         """Commit the working tree, open a pull request and plan it. Return whether the run passed."""
@@ -82,7 +84,19 @@ class Hosting:
         """Start a workflow manually, and return whether the run passed."""
         tip = self.world.git("ls-remote", "origin", f"refs/heads/{branch}").split()[0]
         event = workflow_dispatch(tip, ref=f"refs/heads/{branch}", **form)
-        return self.finish(self._workflow_run(event).dispatch(workflow, form))
+        run, first = self._workflow_run(event), len(self.jobs)
+        passed = self.finish(run.dispatch(workflow, form))
+        self._dispatched.append((run, workflow, form, self.jobs[first:]))
+        return passed
+
+    def rerun(self, kept: int = 0) -> bool:
+        """Repeat the last manual run, except for its first `kept` jobs. Return whether it passed."""
+        run, workflow, form, jobs = self._dispatched[-1]
+        number = int(run.contexts["github"]["run_id"])
+        self._attempts[number] = self._attempts.get(number, 1) + 1
+        results = iter(jobs[:kept])
+        repeated = replace(run, start=lambda title, environment, execute: next(results, None) or execute())
+        return self.finish(repeated.dispatch(workflow, form))
 
     def preview(self, event: Event) -> bool:
         """Run `nyl-preview` for an event, which may be old, and return whether the run passed."""
@@ -114,6 +128,7 @@ class Hosting:
             },
             actions={LOCAL_ACTION: ACTION, **self.actions},
             stand_ins=artifact_actions(artifacts),
+            attempt=self._attempts.get(event.run_id, 1),
             is_warm=True,
         )
         self.world.git("fetch", self.world.origin, event.sha, cwd=runner.workspace)

@@ -60,6 +60,7 @@ class GitHost:
         *,
         machine: Mapping[str, str] | None = None,
         stand_ins: Mapping[str, StandIn] | None = None,
+        attempt: int = 1,
         **options: Any,
     ) -> ActionsRunner:
         """Return a runner for one job, with a new clone and home. Run the job with `token=TOKEN`."""
@@ -75,7 +76,11 @@ class GitHost:
             clone,
             clean_environment(clone.with_suffix(".home"), QUIET_GIT.read_text() + UNCOMPRESSED) | dict(machine or {}),
             event,
-            variables={"GITHUB_SERVER_URL": self.server.address, "GITHUB_API_URL": self.github.address},
+            variables={
+                "GITHUB_SERVER_URL": self.server.address,
+                "GITHUB_API_URL": self.github.address,
+                "GITHUB_RUN_ATTEMPT": str(attempt),
+            },
             stand_ins={"actions/checkout": checkout, **(stand_ins or {})},
             **options,
         )
