@@ -58,7 +58,15 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
 
     kept = (each for each in with_single_fixes(section.diagnostics) if not repeats_rows(each))
     diagnostics = tuple(_with_merged_removals(kept, reasons, units))
-    return replace(section, diagnostics=diagnostics)
+    return replace(section, diagnostics=tuple(map(_with_fix_for_people, diagnostics)))
+
+
+def _with_fix_for_people(diagnostic: Diagnostic) -> Diagnostic:
+    def for_people(part: object) -> object:
+        # It remains a phrase, because a workflow may have its own wording.
+        return replace(part, text=reworded(part)) if isinstance(part, Phrase) else part
+
+    return replace(diagnostic, fix=map_parts(diagnostic.fix, for_people))
 
 
 def _with_merged_removals(
