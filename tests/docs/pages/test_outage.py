@@ -197,13 +197,12 @@ def test_a_revert_keeps_both_a_rollback_and_a_later_fix(shop):
         shop.paste(FORCE)
         shop.enlarge()
         shop.paste(FIX)
-    imports, retries = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
+    _, imports = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
     update, reconcile = imports.split("merge a fix or a revert")
     shop.follow(update)
     shop.paste("git revert --no-edit HEAD^\ngit push")
-    assert shop.follow(reconcile).unit("db", "prod")["result"] == "imported"
-    assert "merge a fix or a revert" in retries
-    assert shop.follow(retries).code == 0
+    final = shop.follow(reconcile)
+    assert (final.code, final.unit("db", "prod")["result"]) == (0, "current")
     assert shop.after_next_merge() == ("v1", "large")
 
 
@@ -314,12 +313,11 @@ def test_a_promoted_environment_keeps_a_rollback_that_a_plain_run_followed(tmp_p
     shop.web("v2").release()
     with shop.outage():
         shop.paste(FORCE + FORCE.replace("--source v1", ""))
-    imports, retries = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
+    _, imports = (warning["fix"] for warning in shop.paste(PUBLISH).diagnostics)
     update, reconcile = imports.split("promote a fix")
     shop.follow(update)
     assert shop.paste(PROMOTE.splitlines()[0]).code == 0
-    shop.follow(reconcile)
-    assert shop.follow(retries).code == 0
+    assert shop.follow(reconcile).code == 0
     assert shop.after_next_merge() == ("v1", "small")
 
 

@@ -69,9 +69,9 @@ def test_a_unit_that_ran_on_both_sides_is_uncertain_until_it_is_retried(world: W
     published = publish(world)
     assert [each["unit"] for each in published.diagnostics if each["code"] == "NYL-RUN-SUPERSEDED"] == ["web"]
     assert "Nyl-Local" in world.git("log", published.json["details"]["kept"] + "^@")
-    assert follow_fix(world, published, "NYL-RUN-UNIMPORTED", exits=4).verdicts()["web"] == "uncertain"
+    assert world.reconcile(cwd=world.tmp / "ci", exits=4).verdicts()["web"] == "uncertain"
     assert (world.stored("observed/units/web.yaml")["receipt"], world.ran()) == (receipt, [])
-    assert follow_fix(world, published, "NYL-RUN-SUPERSEDED").verdicts()["web"] == "executed"
+    assert follow_fix(world, published, "NYL-RUN-UNIMPORTED").verdicts()["web"] == "executed"
 
 
 @pytest.mark.long
@@ -84,8 +84,8 @@ def test_a_teardown_on_one_side_and_an_update_on_the_other_are_uncertain(world: 
         world.nyl("teardown", "-e", "dev", "--unit", "seed", "--local")
         deploy_in_ci(world, "seed")
     published = publish(world.forget())
-    assert follow_fix(world, published, "NYL-RUN-UNIMPORTED", exits=4).verdicts()["seed"] == "uncertain"
-    retried = follow_fix(world, published, "NYL-RUN-SUPERSEDED")
+    assert world.report("status", "-e", "dev", exits=4).verdicts()["seed"] == "uncertain"
+    retried = follow_fix(world, published, "NYL-RUN-UNIMPORTED")
     assert (retried.verdicts()["seed"], world.ran()) == ("executed", ["seed"])
     world.nyl("state", "check", "-e", "dev")
 
@@ -183,3 +183,22 @@ def test_the_printed_steps_keep_a_chosen_commit_that_was_not_pushed(world: World
     deploy_in_ci(world)
     imported = follow_fix(world, publish(world), "NYL-RUN-UNIMPORTED")
     assert (imported.verdicts(), world.ran()) == ({"seed": "imported"}, [])
+
+
+@pytest.mark.long
+def test_several_conflicts_take_one_reconcile_which_keeps_the_other_results(world: World) -> None:
+    reapply = ("--unit", "seed", "--unit", "web", "--reapply", "--reason", "outage", "--approve-all")
+    world.unit("job").commit(push=False)
+    world.reconcile(*APPROVED)
+    world.reconcile("--local", *reapply)
+    clone = world.clone("ci")
+    for unit in ("seed", "web"):
+        with (clone / f"scripts/{unit}.sh").open("a") as script:
+            script.write("# changed in CI\n")
+    world.git("commit", "-qam", "Change in CI", cwd=clone)
+    world.git("push", "-q", cwd=clone)
+    world.reconcile(cwd=clone)
+    published = publish(world.forget())
+    assert re.findall(r"`nyl (\w+)", str(published.diagnostics)) == ["recover", "recover", "reconcile"]
+    follow_fix(world, published, "NYL-RUN-UNIMPORTED")
+    assert sorted(world.ran()) == ["seed", "web"]
