@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Sequence
 
 from nyl.core.text import enumerated
+from nyl.core.yaml.io import YamlError, load_document
 
 _LINE = re.compile(r"^( *)enabled: *(.*)$", re.MULTILINE)
 _FALSE = re.compile(r"false\s*(#.*)?")
@@ -21,6 +22,21 @@ def enabled_value(spec_text: str) -> str:
     margin = min((len(line) - len(line.lstrip()) for line in fields), default=0)
     values = [value for indentation, value in _LINE.findall(spec_text) if len(indentation) == margin]
     return values[0] if len(values) == 1 else ""
+
+
+def is_always_disabled(spec_text: str) -> bool:
+    """Return whether an unrendered spec disables its unit in every environment."""
+    if value := enabled_value(spec_text):
+        listing = _LIST.match(value)
+        return bool(_FALSE.fullmatch(value) or (listing and listing["never"]))
+    try:  # JSON and `spec: {...}` have no such line
+        document = load_document(spec_text.encode(), "")
+    except YamlError:
+        return False
+    match document:
+        case {"spec": {"enabled": False}}:
+            return True
+    return False
 
 
 def intended_environments(value: str, directory: str, environments: Sequence[str]) -> Sequence[str]:

@@ -192,3 +192,16 @@ def test_a_preview_needs_no_pipeline(project):
     spec = {"ttl": "1d", "unitSelector": {"matchLabels": {"preview": "true"}}}
     project.write("review.yaml", resource("gitops.nyl/v1", "EnvironmentTemplate", "review", spec))
     assert found(project.unit("app", labels={"preview": "true"})) == []
+
+
+def test_a_unit_that_is_neither_selected_nor_disabled_gets_a_warning(world: World) -> None:
+    world.environment(unitSelector={"matchLabels": {"tier": "web"}}).unit("web", labels={"tier": "web"})
+    template = {"unitSelector": {"matchLabels": {"tier": "preview"}}, "ttl": "1h"}
+    world.write("preview.yaml", resource("gitops.nyl/v1", "EnvironmentTemplate", "pr", template))
+    world.unit("seed", labels={"tier": "preview"}).unit("typo", labels={"tier": "wbe"}, values={"enabled": False})
+    world.write("jinja.yaml", UNIT.format(name="jinja", fields="timeout: {{ values.timeout }}"))
+    world.unit("old", enabled=False).write("flow.yaml", UNIT.format(name="flow", fields="enabled: false"))
+    report = validate(workspace(world), ValidateRequest(Selection()))
+    warnings = [each for each in report.all_diagnostics if each.code is Code.SELECTION_EMPTY]
+    assert {each.location.file for each in warnings if each.location} == {"jinja.yaml", "units/typo.yaml"}
+    assert {each.severity for each in warnings} == {Severity.WARNING}
