@@ -85,7 +85,7 @@ def test_workflows_and_hooks_are_not_written_through_symlinks(world: World, name
     link.parent.mkdir(exist_ok=True)
     shutil.rmtree(link, ignore_errors=True)
     link.symlink_to(outside)
-    report = world.environment().unit("a").report("init", "--github", "--hooks", exits=1)
+    report = world.unit("a").report("init", "--github", "--hooks", exits=1)
     assert report.codes == {"NYL-HOOK-REFUSED" if "hooks" in name else "NYL-PATH-REFUSED"}
     assert list(outside.iterdir()) == []
 

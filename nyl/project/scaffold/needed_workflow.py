@@ -205,9 +205,9 @@ class _CallCheck:
 
     def _check_nested_call(self, job: Node, workflow: Node) -> None:
         uses = _text(_at(job, "uses"))
-        if not uses.startswith("./"):
+        if not uses.startswith(("./", "$/")):
             return
-        name = uses.removeprefix(f"./{_DIRECTORY}/")
+        name = uses.partition("/")[2].removeprefix(f"{_DIRECTORY}/")
         line = _key_line(job, "uses")
         if name not in self._workflows or name in self._chain:
             problem = "the calls would form a cycle" if name in self._chain else "it is not one of your workflows"

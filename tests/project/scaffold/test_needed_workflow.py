@@ -60,6 +60,7 @@ def test_all_edits_are_listed_with_their_lines(text: str) -> None:
         ("permissions: {contents: yes}", "set a scope"),
         ("uses: ./.github/workflows/ci.yml", "correct the path"),
         ("uses: ./.github/workflows/missing.yml", "correct the path"),
+        ("uses: $/.github/workflows/missing.yml", "correct the path"),
         ("<<: {name: a}", "write out"),
         ("runs-on: other", "combine"),
         ("name: a: b", "correct the file"),
@@ -91,9 +92,10 @@ def test_the_caller_needs_the_highest_level_of_each_scope(events: str) -> None:
     assert permissions(ci=f"on: {events}\njobs: {{{jobs}}}") == {"packages": "write"}
 
 
-def test_a_nested_workflow_must_receive_its_inputs_and_permissions() -> None:
+@pytest.mark.parametrize("root", ".$")
+def test_a_nested_workflow_must_receive_its_inputs_and_permissions(root: str) -> None:
     inner = "on: {workflow_call: {inputs: {tag: {required: true}}}}\njobs: {a: {permissions: {packages: write}}}"
-    ci = f"{CALLABLE}  image:\n    uses: ./.github/workflows/inner.yml\n"
+    ci = f"{CALLABLE}  image:\n    uses: {root}/.github/workflows/inner.yml\n"
     assert edits(ci=ci, inner=inner) == [
         "ci.yml:7 add `packages: write` to the job's `permissions`",
         "inner.yml:1 remove `required`, and give the input a `default`",

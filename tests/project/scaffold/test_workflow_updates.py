@@ -1,0 +1,63 @@
+"""Updates of workflows that use local actions."""
+
+import pytest
+
+from nyl.project.github_settings import GitHubSettings
+from nyl.project.scaffold import workflow_updates
+from nyl.project.scaffold.existing_workflows import nyl_workflow_paths
+from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.scaffold.workflow_templates import Usage, render_workflows, with_header
+from tests.engine.projects import workspace
+from tests.support.worlds.world import World
+
+ACTION = ".github/actions/nyl"
+WORKFLOWS = render_workflows(GitHubSettings(), Usage(verifies=False))
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    """A project with a local action, whose wheel is empty because packing nyl is slow."""
+    world = World(tmp_path)
+    files = {"action.yml": with_header(b""), "nyl-1.whl": b""}
+    monkeypatch.setattr(workflow_updates, "local_action_files", lambda: files)
+    for name, content in files.items():
+        world.write(f"{ACTION}/{name}", content)
+    return world
+
+
+def update(world, action=None):
+    opened = workspace(world)
+    return workflow_updates.plan_update(opened.repository, opened.worktree, action, lambda _: Usage())
+
+
+@pytest.mark.parametrize("migrated", [b"/.github/", b"/.github/actions/nyl-setup"])
+def test_self_repository_references_are_kept_and_reach_new_workflows(world, migrated):
+    def migrate(content):
+        return content.replace(b"uses: ." + migrated, b"uses: $" + migrated)
+
+    for path, content in WORKFLOWS.items():
+        world.write(path, migrate(content))
+    planned = update(world.write("nyl.toml", '[github]\nrunner = "big"'))
+    assert not any(change.needs_review or change.verb == "delete" for change in planned.changes)
+    workflow_updates.apply_update(world.root, planned)
+
+    files = github_files(world.root)
+    for path, content in render_workflows(workspace(world).config.github, Usage()).items():
+        assert files[path] == migrate(content)
+    assert {ACTION, f"{ACTION}-setup"} <= nyl_workflow_paths(files, "")
+    assert not update(world).changes
+
+
+@pytest.mark.parametrize(
+    ("name", "uses", "is_kept"),
+    [
+        ("own", f"'$/{ACTION}'", True),
+        ("own", f"./checkout/{ACTION}", True),
+        ("own", f"acme/shop/{ACTION}@main", True),
+        ("nyl-approve", f"./{ACTION}", True),  # not updated, because nyl-reconcile is missing
+        ("own", f"$/{ACTION}-setup", False),
+    ],
+)
+def test_the_local_action_is_deleted_only_if_no_workflow_uses_it(world, name, uses, is_kept):
+    world.write(f".github/workflows/{name}.yml", f"jobs: {{a: {{steps: [uses: {uses}]}}}}")
+    assert any(change.verb == "delete" for change in update(world, "acme/nyl@v1").changes) != is_kept
