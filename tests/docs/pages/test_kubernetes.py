@@ -54,6 +54,20 @@ def test_the_chart_renders_and_takes_the_patches(tmp_path: Path) -> None:
     assert "kind: Pod" not in printed
 
 
+def test_the_diff_recipe_prints_no_secret_data(tmp_path: Path) -> None:
+    recipe = code_block("docs/kubernetes/publishing.md", "nyl diff-tree").splitlines()[0].replace("production", "dev")
+    world = World(tmp_path)
+    world.nyl("init", "--kubernetes")
+    world.commit()
+    release = "applications/example/hello.yaml"
+    secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {password: hunter2}\n"
+    world.write(release, (world.root / release).read_text() + secret)
+    result = world.nyl(*recipe.split()[1:], "--against", "source", "--source-ref", "origin/main")
+    comment = (world.root / "diff.md").read_text()
+    assert "+kind: Secret" in comment
+    assert "hunter2" not in result.stdout + result.stderr + comment
+
+
 def test_the_workflow_passes_actionlint(tmp_path: Path) -> None:
     workflow = code_block("docs/kubernetes/publishing.md", "name: publish")
     assert yaml.safe_load(workflow)["permissions"] == {"contents": "write"}
