@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from nyl.project.units import OutputDeclaration
+from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, Removed, Verified
 from tests.support import tools
 from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
@@ -69,6 +70,7 @@ def test_variables_configure_the_backend_and_encryption(tmp_path: Path) -> None:
     assert tofu.applied(size=1, states=str(tmp_path / "states")) == tofu.applied() == {"size": 1}
     assert "encrypted_data" in (tmp_path / "states/dev/terraform.tfstate").read_text()
     assert run(tofu, "state", "list") == (0, "terraform_data.box\n")
+    assert tofu.verify(tofu.driver, tofu.unit, ReceiptFacts({"size": 1})) == Verified(False)
     assert tofu.destroy() == Removed()
 
 
