@@ -1,0 +1,41 @@
+"""Every command that continues a rollback is `nyl rollback` again."""
+
+import pytest
+
+from nyl.core.clock import Instant
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
+from nyl.core.sentences import Sentence, parse_command
+from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind
+from nyl.engine.rules.rollback_continuations import Continuation
+
+ROLLBACK = "nyl rollback -e prod --revision v1 --yes"
+
+
+def rewritten(**fields):
+    report = Report(ReportKind.RECONCILE, (EnvironmentReport("prod", **fields),))
+    return Continuation(parse_command(ROLLBACK)).report(report).environments[0]
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("nyl reconcile -e prod --source v1 --no-destroy", ROLLBACK),
+        ("nyl reconcile -e prod --unit db --approve db=1", f"{ROLLBACK} --approve db=1"),
+        ("nyl reconcile -e prod --leaving --allow-teardown-of db", f"{ROLLBACK} --allow-teardown-of db"),
+        ("nyl plan -e prod --unit db", "nyl rollback -e prod --revision v1 --dry-run"),
+        ("nyl reconcile -e dev", None),
+        ("nyl reconcile -e prod --unit db --reapply --source v1", None),
+        ("nyl hold -e prod --unit db", None),
+    ],
+)
+def test_a_fix_keeps_only_its_permissions(line, expected):
+    problem = Diagnostic(Code.USAGE, "Stopped.", Sentence(parse_command(line)))
+    assert rewritten(diagnostics=(problem,)).diagnostics[0].fix == f"`{expected or line}`"
+
+
+def test_a_failed_rollback_leads_to_the_last_complete_deployment():
+    steps = (parse_command("nyl reconcile -e prod --source v0"),)
+    section = rewritten(incident=Incident("v1", Deployment("v0", Instant(0)), rollback=steps))
+    assert section.incident.rollback[0].line == ROLLBACK.replace("v1", "v0")
+    assert rewritten(incident=Incident("v1")).incident == Incident("v1")
