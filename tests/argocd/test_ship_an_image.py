@@ -62,6 +62,8 @@ def _adapted(text, tmp_path):
         # There is no node, so the smoke test reads the Service instead of its page.
         ":80/proxy/": "",
         "grep -q Welcome": "grep -q ClusterIP",
+        # The test's two additional commits deploy the crash in two releases.
+        "--yes": "--yes --revision HEAD~3",
     }
     for old, new in replacements.items():
         text = text.replace(old, new)

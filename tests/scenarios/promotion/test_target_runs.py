@@ -205,6 +205,7 @@ def test_the_fixes_for_a_failed_promotion_lead_to_a_rollback(pending: World) -> 
     rollback = promote(pending, "--revision", first, "--reason", "failed")
     (rerun,) = (each for each in rollback.diagnostics if each["code"] == "NYL-PROMOTE-RERUN")
     assert rerun["message"].endswith("staging: deploy.")
+    assert "--no-destroy`" in rerun["fix"]
     for line in rerun["fix"].split("`")[1::2]:
         pending.forget().nyl(*line.split()[1:])
     assert pending.ran() == ["deploy"]
