@@ -37,8 +37,8 @@ def follow(github, text, opening):
     return results[-1]
 
 
-def deploy(github, revision, environment="production", **form):
-    form |= {"operation": "deploy", "environment": environment, "revision": revision, "reason": "Test"}
+def deploy(github, revision, environment="production", operation="deploy", **form):
+    form |= {"operation": operation, "environment": environment, "revision": revision, "reason": "Test"}
     return github.dispatch("nyl-operate", **form)
 
 
@@ -67,7 +67,7 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
     assert (github.propose(), github.merge()) == (True, False)
 
     comment = github.api.comments[-1].body
-    assert re.findall(r"`operation: (\w+)`", comment.partition("To roll back")[2])[:2] == ["recover", "deploy"]
+    assert re.findall(r"`operation: (\w+)`", comment.partition("To roll back")[2])[:2] == ["recover", "rollback"]
     assert follow(github, comment, "To roll back"), github.log
 
     assert (live(world), github.gates) == ("v1", ["production"])
@@ -147,7 +147,8 @@ def test_without_a_reviewer_a_manual_unit_and_a_teardown_wait_for_their_digests(
 @pytest.mark.long
 @pytest.mark.tools
 @pytest.mark.parametrize(("choice", "keeps_disk"), [("To keep the resources", True), ("To apply them", False)])
-def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github, choice, keeps_disk):
+@pytest.mark.parametrize("operation", ["deploy", "rollback"])
+def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github, operation, choice, keeps_disk):
     tools.tofu()
     for name in ("infra", "task"):
         spec = {"source": {"path": name}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}}
@@ -159,7 +160,7 @@ def test_a_rollback_that_stops_at_a_deletion_continues_either_way(world, github,
     release(world, "v2", dependsOn=["infra"]).commit()
     world.reconcile("-e", "production")
 
-    assert (deploy(github, good), live(world)) == (False, "v2")
+    assert (deploy(github, good, operation=operation), live(world)) == (False, "v2")
     assert '"two"' not in (world.tmp / "task.tfstate").read_text(), "a stateless replacement does not wait"
     follow(github, summary(github), choice)
 

@@ -61,6 +61,14 @@ def test_another_commit_is_deployed_with_an_operation() -> None:
     assert hint(line, "nyl-operate", "operation environment reason") == str(line)
 
 
+def test_a_rollback_continues_as_a_rollback_even_without_a_form() -> None:
+    line = command("reconcile", "prod", allow_incomplete=True, plan="/tmp/report.json")
+    report = Report(ReportKind.RECONCILE, diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line)),))
+    context = MarkdownContext(full_report="https://example.com/run", chosen_revisions={"prod": "abc"}, is_rollback=True)
+    [shown] = for_workflows(report, context).diagnostics
+    assert shown.fix == "`nyl rollback -e prod --revision abc --allow-incomplete`"
+
+
 def test_the_fix_of_a_failed_plan_assumes_the_same_promotion() -> None:
     failure = Diagnostic(Code.PLAN_FAILED, "", Sentence(command("plan", "prod")))
     promotion = command("promote", path="release", state_revision="abc")

@@ -42,7 +42,7 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
 @pytest.mark.parametrize(
     ("operation", "fields", "fix"),
     [
-        ("destroy", {}, "one of hold, resume"),
+        ("destroy", {}, "one of hold, rollback, resume"),
         ("hold", {"unit": ""}, "set unit to one name"),
         ("teardown", {"unit": " app"}, "set unit to one name"),
         ("reapply", {"unit": "app\n--source=work"}, "set unit to one name"),
