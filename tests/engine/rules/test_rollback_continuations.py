@@ -7,6 +7,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import Sentence, parse_command
 from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Report, ReportKind
+from nyl.engine.rules.pauses import overtaken_error
 from nyl.engine.rules.rollback_continuations import Continuation
 
 ROLLBACK = "nyl rollback -e prod --revision v1 --yes"
@@ -32,6 +33,11 @@ def rewritten(**fields):
 def test_a_fix_keeps_only_its_permissions(line, expected):
     problem = Diagnostic(Code.USAGE, "Stopped.", Sentence(parse_command(line)))
     assert rewritten(diagnostics=(problem,)).diagnostics[0].fix == f"`{expected or line}`"
+
+
+def test_an_overtaken_rollback_is_started_again_instead_of_its_jobs():
+    (error,) = rewritten(diagnostics=overtaken_error("prod", "v2", "v3").diagnostics).diagnostics
+    assert f"run `{ROLLBACK}` and review" in error.fix
 
 
 def test_a_failed_rollback_leads_to_the_last_complete_deployment():
