@@ -88,7 +88,7 @@ CASES: Mapping[Code, tuple[Callable[[], Conclusion], tuple[str, ...]]] = {
         of_another_kind,
         ("pass --allow-teardown", "restore the old kind", "`nyl state forget -e dev --unit a`"),
     ),
-    Code.UNIT_HELD: (held_with_a_change, ("promote it if", "lift the hold with `nyl resume -e dev --unit a`")),
+    Code.UNIT_HELD: (held_with_a_change, ("lift the hold with `nyl resume -e dev --unit a`",)),
 }
 
 
