@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.action.test_deploy_operation import follow, live, release, start, summary
+from tests.action.test_deploy_operation import STEP, follow, live, release, start, summary
 from tests.action.test_promoted_plans import next_inputs, plan_only
 from tests.action.test_reviewed_values import Team
 from tests.support import tools
@@ -204,6 +204,7 @@ def test_a_failed_promotion_is_recovered_and_rolled_back_with_the_printed_forms(
     assert not github.dispatch("nyl-promote", path=pipeline.PATH)
     failure = summary(github)
     assert (roll_back(github, "staging"), github.gates) == (False, [])
+    assert STEP.findall(summary(github)) == STEP.findall(failure.partition("To roll back")[2])[:2]
 
     assert re.findall(r"`operation: (\w+)`", failure.partition("To roll back")[2])[:2] == ["recover", "rollback"]
     assert follow(github, failure, "To roll back"), github.log

@@ -6,7 +6,7 @@ from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.pauses import APPROVE_JOB
+from nyl.engine.rules.pauses import APPROVE_JOB, RERUN_JOBS
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
 
@@ -63,10 +63,12 @@ def test_another_commit_is_deployed_with_an_operation() -> None:
 
 def test_a_rollback_continues_as_a_rollback_even_without_a_form() -> None:
     line = command("reconcile", "prod", allow_incomplete=True, plan="/tmp/report.json")
-    report = Report(ReportKind.RECONCILE, diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line)),))
+    report = Report(ReportKind.RECONCILE, diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line, " or ", RERUN_JOBS)),))
     context = MarkdownContext(full_report="https://example.com/run", chosen_revisions={"prod": "abc"}, is_rollback=True)
     [shown] = for_workflows(report, context).diagnostics
-    assert shown.fix == "`nyl rollback -e prod --revision abc --allow-incomplete`"
+    assert shown.fix == (
+        "`nyl rollback -e prod --revision abc --allow-incomplete` or run `nyl rollback -e prod --revision abc`"
+    )
 
 
 def test_the_fix_of_a_failed_plan_assumes_the_same_promotion() -> None:
