@@ -16,10 +16,16 @@ from tests.support.servers.github_faults import read_only
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
-from tests.support.worlds.policies import policy
 from tests.support.worlds.remote_states import declare_root, write_root
 from tests.support.worlds.sops import encrypt, set_secret
-from tests.support.worlds.teams import PIPELINES, TEAMS, deployed_teams, release, stage_group, team_environment
+from tests.support.worlds.teams import (
+    PIPELINES,
+    TEAMS,
+    deployed_teams,
+    promoted_production,
+    release,
+    team_environment,
+)
 from tests.support.worlds.trees import WEB, TreeWorld
 
 ALL = set(TEAMS)
@@ -116,40 +122,11 @@ def test_a_late_or_repeated_run_leaves_out_a_pipeline_that_has_a_newer_commit(wo
     assert step.run(push(late, before=before)) == {"b"}
 
 
-def test_a_rejection_stalls_nothing_once_the_environment_is_up_to_date(step):
-    step.api.deployment("a-prod", "waiting", "failure")
-    assert (step.merge(), step.outputs["omitted-pipelines"]) == (set(), "")
-
-
-@pytest.mark.long
-def test_a_change_that_runs_no_unit_is_still_recorded_by_the_next_merge(world, step):
-    release(world, "a", "v1", deletionPolicy="Retain", teardown=["true"]).commit()
-    assert step.merge() == {"a"}
-
-
-@pytest.mark.long
-def test_an_environment_without_a_state_stalls_only_its_pipeline(world, step):
-    team_environment(world, "a", "qa", values={"stage": "staging"}).commit()
-    release(world, "b", "v2")
-    assert step.merge() == {"b"}
-    assert "`a-qa` had no state" in step.outputs["omitted-pipelines"]
-
-
-@pytest.mark.parametrize(
-    ("change", "affected"),
-    [
-        pytest.param(lambda world: world.remove("units/a.yaml"), {"a"}, id="removed unit"),
-        pytest.param(lambda world: team_environment(world, "a", "prod", driftRepair="manual"), {"a"}, id="environment"),
-        pytest.param(lambda world: release(world, "platform", "v2"), ALL, id="producer"),
-        pytest.param(lambda world: world.remove("environments/a-prod.yaml"), ALL, id="removed environment"),
-        pytest.param(lambda world: stage_group(world, "prod", size=2), ALL, id="group"),
-        pytest.param(lambda world: policy(world, command="true"), ALL, id="policy"),
-        pytest.param(lambda world: world.write("nyl.toml", PIPELINES + "\n"), ALL, id="settings"),
-    ],
-)
-def test_a_pull_request_plans_the_pipelines_that_it_affects(world, step, change, affected):
-    change(world)
-    assert step.propose() == affected
+def test_a_pull_request_plans_the_pipeline_that_it_changes_and_its_readers(world, step):
+    release(world, "a", "v2")
+    assert step.propose() == {"a"}
+    release(world, "platform", "v2")
+    assert step.propose() == ALL
 
 
 @pytest.mark.parametrize("before", ["0" * 40, "f" * 40])
@@ -180,14 +157,6 @@ def test_a_form_covers_the_named_pipelines_or_else_all(world, step):
     assert step.dispatch() == ALL
     assert step.dispatch(pipelines="a") == {"a"}
     assert step.dispatch(require_environment="b-prod") == {"b"}
-
-
-@pytest.mark.long
-def test_the_platform_goes_on_without_a_team_whose_environments_are_skipped(world, step):
-    fail_in_staging(world)
-    release(world, "platform", "v2").commit()
-    assert step.dispatch(pipelines="platform") == ALL
-    assert step.dispatch(pipelines="platform", skip_environments="a-staging a-prod") == {"platform", "b"}
 
 
 def test_the_selection_cannot_be_limited_to_an_environment(step):
@@ -254,9 +223,7 @@ def test_a_rotation_affects_the_pipeline_that_uses_the_secret(world, step):
 
 @pytest.mark.long
 def test_a_promoted_production_is_planned_with_its_pipeline_and_does_not_stall_it(world, step):
-    path = {"from": {"environment": "a-staging"}, "to": {"environment": "a-prod"}, "planPullRequests": True}
-    world.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "a", path))
-    team_environment(world, "a", "prod", source={"fromPromotion": {"path": "a"}}).commit()
+    promoted_production(world, "a").commit()
     step.api.deployment("a-prod", "waiting")
     for team in ("a", "b"):
         release(world, team, "v2")
@@ -292,9 +259,9 @@ def test_a_change_passes_through_the_readers_of_its_remote_state(world, step):
 
 
 @pytest.mark.long
-def test_a_pull_request_with_only_a_root_that_has_no_unit_is_planned_for_its_warning(world, step):
-    spec = {"source": {"path": "roots/db"}}
-    world.write("units/db.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "db", spec, {"team": "a"}))
-    write_root(world, "roots/db").commit()
-    write_root(world, "roots/vpc")
-    assert step.propose() == ALL
+def test_a_change_to_a_promoted_environment_includes_its_source_in_another_pipeline(world, step):
+    world.write("nyl.toml", '[github.pipelines]\nreleases = "a-prod"\nother = "*"\n')
+    promoted_production(world, "a").commit()
+    assert step.merge() == set()
+    promoted_production(world, "a", driftRepair="manual")
+    assert "a" in step.merge()

@@ -1,5 +1,6 @@
 """With `github.pipelines`, the generated workflows keep one team's trouble out of another team's runs."""
 
+import re
 import subprocess
 from contextlib import nullcontext
 
@@ -11,9 +12,18 @@ from tests.support.actions.steps import Stop
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import resource
-from tests.support.worlds.teams import PIPELINES, deployed_teams, release, slow_deployment, version_in
+from tests.support.worlds.teams import (
+    PIPELINES,
+    STAGES,
+    deployed_teams,
+    promoted_production,
+    release,
+    slow_deployment,
+    stage_group,
+    team_environment,
+    version_in,
+)
 
-pytestmark = pytest.mark.long
 SEPARATE = "[github]\nseparate_plans = true\n"
 both_layouts = pytest.mark.parametrize("settings", ["", SEPARATE], ids=["one job", "separate jobs"])
 
@@ -89,12 +99,12 @@ def is_paused(github):
     ("event", "reason"),
     [
         (fails, "`a-staging` had a failed unit"),
-        (awaits_review, "`a-prod` was waiting for a review"),
-        (is_rejected, "`a-staging` had a job that"),
-        (awaits_approval, "`a-staging` had a job that"),
-        (is_held, "`a-staging` had a held unit"),
-        (is_slow, "`a-staging` was still deploying"),
-        (is_paused, "`a-prod` was paused"),
+        pytest.param(awaits_review, "`a-prod` was waiting for a review", marks=pytest.mark.long),
+        pytest.param(is_rejected, "`a-staging` had a job that", marks=pytest.mark.long),
+        pytest.param(awaits_approval, "`a-staging` had a job that", marks=pytest.mark.long),
+        pytest.param(is_held, "`a-staging` had a held unit", marks=pytest.mark.long),
+        pytest.param(is_slow, "`a-staging` was still deploying", marks=pytest.mark.long),
+        pytest.param(is_paused, "`a-prod` was paused", marks=pytest.mark.long),
     ],
 )
 def test_a_stalled_team_gets_no_job_while_another_reaches_production(github, event, reason):
@@ -105,6 +115,7 @@ def test_a_stalled_team_gets_no_job_while_another_reaches_production(github, eve
     assert "`pipelines: a`" in github.api.comments[-1].body
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("settings", [SEPARATE, '[github]\nsecrets = ["KEY"]\n'], ids=["separate jobs", "fallback"])
 def test_every_job_that_lists_the_stages_selects_the_pipelines(world, github, settings):
     configure(world, settings)
@@ -117,6 +128,7 @@ def test_every_job_that_lists_the_stages_selects_the_pipelines(world, github, se
     assert "left out `a`" in github.api.comments[-1].body
 
 
+@pytest.mark.long
 def test_a_failing_plan_fails_other_runs_until_its_unit_is_held(world, github):
     release(world, "a", "v2", plan="[ {{ values.stage }} != prod ]").commit()
     world.reconcile("-e", "a-staging")
@@ -126,6 +138,7 @@ def test_a_failing_plan_fails_other_runs_until_its_unit_is_held(world, github):
     assert push(github, "b", "v3"), github.log
 
 
+@pytest.mark.long
 def test_drift_names_its_pipeline_and_any_merge_repairs_it(world, github):
     release(world, "a", "v1", verify="[ {{ values.stage }} != prod ] || exit 2").nyl("update", "github")
     world.commit()
@@ -137,6 +150,7 @@ def test_drift_names_its_pipeline_and_any_merge_repairs_it(world, github):
     assert "Reconcile a-prod" in github.started
 
 
+@pytest.mark.long
 def test_the_fix_for_one_team_deploys_the_rest_of_a_joint_merge(world, github):
     release(world, "b", "v2")
     fails(github)
@@ -144,6 +158,7 @@ def test_the_fix_for_one_team_deploys_the_rest_of_a_joint_merge(world, github):
     assert version_in(world, "b-prod") == "v2"
 
 
+@pytest.mark.long
 def test_a_platform_change_that_breaks_a_reader_reaches_production_only_after_the_fix(world, github):
     release(world, "a", "v1", '[ "$PLATFORM" = v1 ]').commit()
     assert not push(github, "platform", "v2")
@@ -153,6 +168,7 @@ def test_a_platform_change_that_breaks_a_reader_reaches_production_only_after_th
     assert github.gates == ["a-staging", "platform-prod", "a-prod", "b-prod"]
 
 
+@pytest.mark.long
 def test_a_superseded_run_names_the_pipeline_that_it_stops(world, github):
     release(release(world, "a", "v2"), "b", "v2")
     github.propose()
@@ -166,6 +182,7 @@ def test_a_superseded_run_names_the_pipeline_that_it_stops(world, github):
     assert github.gates == ["a-prod"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_shown", [True, False])
 def test_only_a_teams_own_comment_approves_its_deletion_in_another_teams_run(world, github, is_shown):
     tools.tofu()
@@ -188,6 +205,7 @@ def test_only_a_teams_own_comment_approves_its_deletion_in_another_teams_run(wor
         assert github.gates == ["b-staging", "b-prod"]
 
 
+@pytest.mark.long
 @both_layouts
 def test_a_plan_that_no_longer_applies_is_replaced(world, github, settings):
     configure(world, settings)
@@ -198,3 +216,144 @@ def test_a_plan_that_no_longer_applies_is_replaced(world, github, settings):
     world.write("README.md", "")
     assert github.propose(), github.log
     assert {"no longer affects" in comment.body for comment in github.api.comments} == {True}
+
+
+def promote_platform(world):
+    promoted_production(world, "platform").nyl("update", "github")
+    world.commit()
+    world.nyl("reconcile", "--group", "staging")
+    world.nyl("promote", "platform")
+    world.nyl("reconcile", "--group", "prod")
+
+
+@pytest.mark.long
+def test_a_promoted_platform_does_not_tie_the_teams_together(world, github):
+    promote_platform(world)
+    fails(github)
+    assert ship_b(github), github.log
+    assert github.gates == ["b-staging", "b-prod"]
+
+
+@pytest.mark.long
+def test_any_merge_makes_up_for_a_promoted_platforms_lost_deployment(world, github):
+    promote_platform(world)
+    release(world, "platform", "v2").commit()
+    assert push(github, "b", "v2"), github.log
+    assert version_in(world, "platform-staging") == "v2"
+
+
+@pytest.mark.long
+def test_a_value_that_only_the_promoted_environment_uses_can_be_promoted(world, github):
+    release(world, "platform", "$SIZE", env={"values": {"SIZE": '{{ values.size | default("v1") }}'}})
+    promote_platform(world)
+    promoted_production(world, "platform", values={"size": "large"}).commit(push=False)
+    assert github.merge(), github.log
+    assert github.dispatch("nyl-promote", path="platform"), github.log
+    assert version_in(world, "platform-prod") == "large"
+
+
+@pytest.mark.long
+def test_a_shared_value_retries_a_failed_team_only_if_its_unit_uses_it(world, github):
+    def merge_values(**values):
+        for stage in STAGES:
+            stage_group(world, stage, **values)
+        world.commit(push=False)
+        return github.merge()
+
+    release(world, "a", "v2", "exit 1", timeout="{{ values.limit }}")
+    release(world, "b", "$SHARDS", env={"values": {"SHARDS": "{{ values.shards }}"}})
+    assert not merge_values(shards="one", limit="1m")
+    assert merge_values(shards="two", limit="1m"), github.log
+    assert (github.gates, version_in(world, "b-prod")) == (["b-staging", "b-prod"], "two")
+    assert not merge_values(shards="two", limit="2m")
+    assert github.gates == ["a-staging"]
+
+
+def merge_pull_request(github):
+    assert github.propose(), github.log
+    return github.merge()
+
+
+def offered_form(github, stopped):
+    """Return the fields of the newest comment's form that continues without a pipeline."""
+    comments = "\n".join(comment.body for comment in github.api.comments)
+    forms = re.findall(rf"To continue without `{stopped}`, run the `nyl-reconcile` workflow with ([^.]+)", comments)
+    return dict(re.findall(r"`(\w+): ([^`]+)`", forms[-1]))
+
+
+def assert_only_b_is_released(github):
+    assert version_in(github.world, "b-prod") == "v2"
+    productions = {job.name for job in github.jobs if job.name.endswith("-prod")}
+    assert {name.split()[-1] for name in productions} - {"platform-prod"} == {"b-prod"}
+
+
+@pytest.mark.long
+def test_the_form_continues_a_merge_that_overtook_another_teams_broken_one(world, github):
+    release(world, "a", "v2", "exit 1").commit(push=False)
+    next(github.start_merge())
+    release(world, "b", "v2")
+    assert not merge_pull_request(github)
+    assert github.dispatch("nyl-reconcile", **offered_form(github, "a")), github.log
+    assert_only_b_is_released(github)
+
+
+@pytest.mark.long
+def test_the_form_continues_a_joint_merge_while_one_team_awaits_approval(world, github):
+    release(release(world, "a", "v2", approval="manual"), "b", "v2")
+    assert not merge_pull_request(github)
+    assert github.dispatch("nyl-reconcile", **offered_form(github, "a")), github.log
+    assert_only_b_is_released(github)
+
+
+@pytest.mark.long
+def test_an_approval_ignores_another_teams_work(world, github):
+    awaits_approval(github)
+    release(world, "b", "v2", "exit 1").commit()
+    assert github.dispatch("nyl-approve", environment="a-staging"), github.log
+    assert github.gates == ["a-staging", "a-prod"]
+
+
+FAILS_IN_STAGING = 'case "$1" in *-staging) exit 1 ;; esac'
+
+
+@pytest.mark.long
+def test_the_form_frees_a_team_that_is_stopped_through_the_platform(world, github):
+    assert not push(github, "a", "v2", FAILS_IN_STAGING)
+    assert not push(github, "platform", "v1", "true")
+    release(world, "b", "v2")
+    assert not merge_pull_request(github)
+    assert github.dispatch("nyl-reconcile", **offered_form(github, "a")), github.log
+    assert_only_b_is_released(github)
+    assert push(github, "b", "v3"), github.log
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("platform", "skips_both"), [("v1", False), ("v2", False), ("v2", True)], ids=["teams", "platform", "one form"]
+)
+def test_the_forms_continue_without_two_failed_teams(world, github, platform, skips_both):
+    for stage in STAGES:
+        team_environment(world, "c", stage)
+    release(world, "c", "v1").write("nyl.toml", PIPELINES + 'c = "c-*"\n').nyl("update", "github")
+    world.initialise("c-staging", "c-prod").reconcile("-e", "c-staging", "-e", "c-prod")
+    for team in ("a", "c"):
+        release(world, team, "v2", FAILS_IN_STAGING)
+    release(release(world, "platform", platform), "b", "v2")
+    assert not merge_pull_request(github)
+
+    form = offered_form(github, "a")
+    if skips_both:
+        form["skip"] += " c-staging c-prod"
+    else:
+        assert not github.dispatch("nyl-reconcile", **form)
+        form = offered_form(github, "c")
+    assert github.dispatch("nyl-reconcile", **form), github.log
+    assert_only_b_is_released(github)
+    assert version_in(world, "platform-prod") == platform
+
+
+@pytest.mark.long
+def test_a_failed_platform_offers_no_form(world, github):
+    release(world, "platform", "v2", "exit 1")
+    assert not merge_pull_request(github)
+    assert "because it stopped at `platform-staging`.\n" in github.api.comments[-1].body

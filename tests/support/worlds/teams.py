@@ -11,15 +11,19 @@ PIPELINES = '[github.pipelines]\nplatform = "platform-*"\na = "team=a"\nb = "b-s
 _ENVIRONMENT = "{{ environment.metadata.name }}"
 
 
-def deployed_teams(world):
-    """Declare the teams and their workflows, and deploy them."""
+def declare_teams(world):
     for stage in STAGES:
         stage_group(world, stage)
     for team in TEAMS:
         release(world, team, "v1")
         for stage in STAGES:
             team_environment(world, team, stage)
-    world.write("nyl.toml", PIPELINES).nyl("init", "--github")
+    return world.write("nyl.toml", PIPELINES)
+
+
+def deployed_teams(world):
+    """Declare the teams and their workflows, and deploy them."""
+    declare_teams(world).nyl("init", "--github")
     world.initialise(*(f"{team}-{stage}" for team in TEAMS for stage in STAGES))
     for stage in STAGES:
         world.nyl("reconcile", "--group", stage)
@@ -34,6 +38,12 @@ def stage_group(world, stage, **values):
 def team_environment(world, team, stage, **spec):
     selector = {"matchLabels": {"team": team}}
     return world.environment(f"{team}-{stage}", {"team": team, "stage": stage}, unitSelector=selector, **spec)
+
+
+def promoted_production(world, team, **spec):
+    path = {"from": {"environment": f"{team}-staging"}, "to": {"environment": f"{team}-prod"}, "planPullRequests": True}
+    world.write(f"paths/{team}.yaml", resource("gitops.nyl/v1", "PromotionPath", team, path))
+    return team_environment(world, team, "prod", source={"fromPromotion": {"path": team}}, **spec)
 
 
 def release(world, team, version, script="", **spec):
