@@ -11,7 +11,7 @@ from pathlib import Path
 from scripts.soaking import releases
 from scripts.soaking.options import positive
 from scripts.soaking.workers import play_all
-from tests.scenarios.team.checks import Check
+from tests.scenarios.team.checks import Check, Undo
 from tests.scenarios.team.histories import LENGTH, NAMED, Result, parse, play
 
 
@@ -41,14 +41,17 @@ def main(arguments: Sequence[str]) -> int:
 
 def _print_totals(results: Sequence[Result]) -> None:
     checked = sum((result.checked for result in results), Counter())
-    print(f"\n{'CHECK':<10} {'MADE':>6}  HISTORIES THAT VIOLATE IT")
+    print(f"\n{'CHECK':<12} {'MADE':>6}  HISTORIES THAT VIOLATE IT")
     for check in Check:
         violating = sum(any(each.check is check for each in result.violations) for result in results)
-        print(f"{check:<10} {checked[check]:>6}  {violating}")
+        print(f"{check:<12} {checked[check]:>6}  {violating}")
     if exercised := sum((result.exercised for result in results), Counter()):
         print(f"\n{'SITUATION':<36} {'TIMES':>6}  HISTORIES")
         for name, times in sorted(exercised.items()):
             print(f"{name:<36} {times:>6}  {sum(name in result.exercised for result in results)}")
+    if started := exercised[Undo.STARTED]:
+        ran = f"{exercised[Undo.RAN]} ran, of which {exercised[Undo.CHANGED]} changed a resource without a digest"
+        print(f"\nOperation rollback: {started} started; {exercised[Undo.REFUSED]} refused; {ran}")
     holding = sum(result.holds for result in results)
     rollbacks = sum(result.rollbacks > 0 for result in results)
     hotfixes = sum(result.hotfixes > 0 for result in results)

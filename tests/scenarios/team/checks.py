@@ -19,6 +19,7 @@ class Check(StrEnum):
     REVOKED = "revoked"
     OVERRULED = "overruled"
     BACKWARDS = "backwards"
+    MISDIRECTED = "misdirected"
     UNSTAGED = "unstaged"
     GREEN = "green"
     UNTRUE = "untrue"
@@ -28,6 +29,15 @@ class Check(StrEnum):
     BLOCKED = "blocked"
     SILENT = "silent"
     STUCK = "stuck"
+
+
+class Undo(StrEnum):
+    """The situations of the operation `rollback` without a revision. A rerun does not count."""
+
+    STARTED = "undo started"
+    REFUSED = "undo refused"
+    RAN = "undo ran"
+    CHANGED = "undo changed a resource"
 
 
 class Violation(NamedTuple):

@@ -1,9 +1,10 @@
 """Choose the team's next step: at random, or to get `main` deployed at the end of a history."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from random import Random
 
 from tests.scenarios.team.changes import WEIGHTS
+from tests.scenarios.team.checks import Undo
 from tests.scenarios.team.records import ENVIRONMENTS
 from tests.scenarios.team.scheduler import State
 from tests.scenarios.team.team import Team
@@ -11,7 +12,23 @@ from tests.scenarios.team.team import Team
 _FIXES = {"app": "ship:release", "migration": "ship:migrate"}
 
 
-def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
+def random_steps(team: Team, random: Random, length: int, *, wants_rollback: bool) -> Iterator[str]:
+    """Yield `length` steps, and then an undo unless one has run. The caller takes each step before the next."""
+    for _ in range(length):
+        yield _random_step(team, random, wants_rollback=wants_rollback)
+    if not team.oracle.exercised[Undo.RAN] and (environments := _undoable(team)):
+        yield f"undo:{random.choice(environments)}"
+        if team.runs.having(*State)[-1].waiting:
+            yield "approve"
+
+
+def _undoable(team: Team) -> list[str]:
+    if not team.project.has_operation("rollback"):
+        return []
+    return [name for name in ENVIRONMENTS if team.oracle.deployed[name] != team.project.commits[0]]
+
+
+def _random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
     """Return a step that is possible now. A history that wants no rollback gets an early hotfix instead."""
     change = random.choices(list(WEIGHTS), list(WEIGHTS.values()))[0].__name__
     waiting = team.runs.having(State.WAITING)
@@ -19,7 +36,7 @@ def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
     # An early rollback leaves more steps that could undo it.
     is_urgent = wants_rollback and not team.oracle.rollbacks
     rollbacks = {"dev": 40, "prod": 200} if is_urgent else {"dev": 1.5, "prod": 2}
-    may_choose_commit = not any("revision" in run.form for run in waiting)
+    may_choose_commit = not any(run.is_chosen for run in waiting)
     may_roll_back = wants_rollback and may_choose_commit
     wants_hotfix = not (wants_rollback or team.oracle.hotfixes)
     urgency = 10 if is_urgent or wants_hotfix else 1
@@ -39,6 +56,8 @@ def random_step(team: Team, random: Random, *, wants_rollback: bool) -> str:
         (may_choose_commit and not is_urgent, {"hotfix": 20 if wants_hotfix else 1.5}),
         *_repairs(team),
     ]
+    for name in _undoable(team):
+        options.append((may_choose_commit and not wants_hotfix, {f"undo:{name}": 4 * rollbacks[name]}))
     for name in ENVIRONMENTS:
         options.append((may_roll_back and team.rollback_target(name), {f"rollback:{name}": rollbacks[name]}))
     return choose(options, random)
@@ -73,9 +92,10 @@ def settling_step(team: Team) -> str | None:
     if any(run.commit == tip for run in team.runs.having(State.QUEUED)):
         return "start"
     waiting = team.runs.having(State.WAITING)
-    if any(run.commit == tip for run in waiting):
-        return "approve" if waiting[-1].commit == tip else "reject"
-    if team.advice() and team.runs.last.commit.resources == tip.resources:
+    releasing = [run for run in waiting if run.commit == tip and not run.is_rollback]
+    if releasing:
+        return "approve" if waiting[-1] in releasing else "reject"
+    if team.advice() and not team.runs.last.is_rollback and team.runs.last.commit.resources == tip.resources:
         return "follow"
     return _new_run(team, outdated)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 
 from tests.scenarios.team.checks import Check, Violation
-from tests.scenarios.team.choices import random_step, settling_step
+from tests.scenarios.team.choices import random_steps, settling_step
 from tests.scenarios.team.people import People
 from tests.scenarios.team.pipelines import choices as pipeline_choices
 from tests.scenarios.team.pipelines.project import SharedProject
@@ -23,6 +23,9 @@ PROMOTED = "promoted"
 """As a history's first word, it selects the production that is promoted and has no reviewer."""
 PIPELINES = "pipelines"
 """As a history's first word, it selects the project with two teams and a platform."""
+PROMOTED_PLATFORM = "promoted-platform"
+"""Like `PIPELINES`, with a promotion to the platform's production."""
+_WITH_TEAMS = (PIPELINES, PROMOTED_PLATFORM)
 LENGTH = 7
 _MAX_SETTLING_STEPS = 12
 
@@ -59,12 +62,17 @@ NAMED = {
     "merge-after-hotfix": "hotfix approve ship:docs",
     "old-gate-after-hotfix": "push:release hotfix approve approve",
     "unfixed-promotion": "promoted push:release promote rollback:prod push:docs promote follow",
+    "repeated-undo": "push:label push:release push:docs undo:dev undo:dev",
+    "undone-volume": "promoted push:add promote undo:prod follow",
+    "undone-hotfix": "promoted hotfix undo:prod",
+    "late-undo": "push:release approve undo:prod push:release approve approve",
     "stalled-team": "pipelines push:remove:payments ship:release:search",
     "shared-run": "pipelines skip:failing:payments push:release:search push:docs",
     "broken-reader": "pipelines push:breaking:payments push:release:search push:docs",
     "held-team": "pipelines hold:search-staging push:release:search push:release:payments reject push:docs",
     "paused-team": "pipelines push:release:search rollback:search-production push:release:payments",
     "skipped-deletion": "pipelines queue:remove:search push:release:payments start",
+    "stalled-reader": "promoted-platform push:breaking:payments push:release:search",
 }
 
 
@@ -72,7 +80,7 @@ NAMED = {
 class Result:
     history: str | int
     variant: str
-    """`PROMOTED`, `PIPELINES` or empty."""
+    """`PROMOTED`, `PIPELINES`, `PROMOTED_PLATFORM` or empty."""
     steps: list[str] = field(default_factory=list)
     settling: list[str] = field(default_factory=list)
     violations: dict[Violation, int] = field(default_factory=dict)
@@ -108,9 +116,9 @@ class Result:
 def parse(history: str) -> tuple[str, list[str]]:
     """Return the project's variant and the steps. Raise ValueError for an unknown step."""
     words = NAMED.get(history, history).split()
-    variant = words[0] if words[:1] in ([PROMOTED], [PIPELINES]) else ""
+    variant = words[0] if words and words[0] in (PROMOTED, *_WITH_TEAMS) else ""
     steps = words[1:] if variant else words
-    known = PIPELINE_STEPS if variant == PIPELINES else STEPS
+    known = PIPELINE_STEPS if variant in _WITH_TEAMS else STEPS
     for step in steps:
         if step not in known:
             raise ValueError(f"{step} is neither a history nor a step. See tests/scenarios/team/README.md.")
@@ -128,8 +136,9 @@ def play(
     with serve_github() as api:
         api.pulls.clear()
         api.validates = False  # It is slow, and the Action's tests validate the same requests.
-        if result.variant == PIPELINES:
-            team = Teams(SharedProject(directory, PIPELINES, release), api, result.log)
+        if result.variant in _WITH_TEAMS:
+            project = SharedProject(directory, is_promoted=result.variant == PROMOTED_PLATFORM, release=release)
+            team = Teams(project, api, result.log)
         else:
             team = Team(Project(directory, is_promoted=result.variant == PROMOTED, release=release), api, result.log)
         try:
@@ -152,7 +161,7 @@ def _variant(history: str | int, *, pipelines: bool) -> str:
     if isinstance(history, str):
         return parse(history)[0]
     if pipelines:
-        return PIPELINES
+        return PROMOTED_PLATFORM if history % 2 == 0 else PIPELINES
     return PROMOTED if history % 2 == 0 else ""
 
 
@@ -162,7 +171,7 @@ def _steps(team: People, history: str | int, length: int) -> Iterator[str]:
     random = Random(history)
     if isinstance(team, Teams):
         return (pipeline_choices.random_step(team, random) for _ in range(length))
-    return (random_step(team, random, wants_rollback=history % 3 != 0) for _ in range(length))
+    return random_steps(team, random, length, wants_rollback=history % 3 != 0)
 
 
 def _settle(team: People, result: Result) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from tests.scenarios.team.checks import Check, Checker
 from tests.scenarios.team.records import DRIFTED, ENVIRONMENTS, PATCH, Changes, Commit, Deployment, Snapshot, difference
+from tests.scenarios.team.releases import Releases
 from tests.scenarios.team.texts import announced, mentions_rollback, reported, warns_of_lost_hotfix
 
 
@@ -22,6 +23,7 @@ class Oracle(Checker):
         self.complete = {name: [first] for name in ENVIRONMENTS}
         """The commits that were fully deployed, in that order."""
         self._released = dict.fromkeys(ENVIRONMENTS, first)  # Like `deployed`, but without rollbacks and hotfixes.
+        self._releases = {name: Releases(name, first) for name in ENVIRONMENTS}
         self._consents: dict[str, str | None] = {}  # The destructions in `dev` that merges have approved.
         self._rolled_back: dict[str, set[tuple[str, str | None]]] = {name: set() for name in ENVIRONMENTS}
         self._rejected: dict[tuple[str, str | None], Commit] = {}
@@ -68,6 +70,8 @@ class Oracle(Checker):
         versioned = {name: value for name, value in changes.items() if name != "role"}
         self._check_destructions(job, before)
         self._check_token(job, before)
+        if job.is_undo and versioned:
+            self._check_undo(job, before, versioned)
         if job.commit.is_hotfix:
             self._hotfix(job, versioned)
         elif job.is_chosen and self._released[job.environment].is_after(job.commit):
@@ -86,6 +90,7 @@ class Oracle(Checker):
         is_old_run = self._released[environment].is_after(commit)
         if not (is_chosen or is_old_run):
             self._may_be_paused.pop(environment, None)
+            self._releases[environment].is_restored = False
             self._kept.discard(environment)
         is_promoted_hotfix = commit.is_hotfix and environment not in self._following
         if is_chosen and (is_old_run or is_promoted_hotfix):
@@ -183,6 +188,14 @@ class Oracle(Checker):
             detail = f"{job.environment} lost {sorted(destroyed)}, but the report names {sorted(named)}"
             self._check(Check.UNTRUE, named == destroyed, detail)
 
+    def _check_undo(self, job: Deployment, before: Snapshot, changes: Changes) -> None:
+        target = self._releases[job.environment].rollback_target()
+        needed = difference(before.resources, target.resources).items()
+        # A deletion can stop the job, so its commit shows the remaining changes.
+        attempted = difference(before.resources, job.commit.resources).items()
+        detail = f"{job.environment} got {changes} from {job.commit.subject} instead of {target.subject}"
+        self._check(Check.MISDIRECTED, changes.items() <= needed <= attempted, detail)
+
     def _rollback(self, job: Deployment, before: Snapshot, changes: Changes) -> None:
         self._may_be_paused[job.environment] = job.commit
         undone = {(name, before.resources.get(name)) for name in changes if before.resources.get(name) != DRIFTED}
@@ -238,6 +251,7 @@ class Oracle(Checker):
             self._kept.discard(job.environment)
         if changes:
             self.deployed[job.environment] = job.commit
+            self._releases[job.environment].record(job)
         if changes and job.after.resources == job.commit.resources and not job.commit.failing:
             self.complete[job.environment].append(job.commit)
         if job.environment == "dev":

@@ -72,7 +72,9 @@ class Deployment:
     commit: Commit
     after: Snapshot
     is_chosen: bool = False
-    """Whether a person entered the commit in a form."""
+    """Whether a person entered the commit in a form, or requested a rollback."""
+    is_undo: bool = False
+    """Whether nyl chose the commit for a rollback."""
     is_repair: bool = False
     """Whether a person only wants to correct drift, deploy a secret or run a unit again."""
     is_automatic: bool = False

@@ -6,6 +6,8 @@ import shutil
 import tempfile
 from pathlib import Path
 
+import yaml
+
 from tests.scenarios.team.changes import TOFU_SETTINGS
 from tests.support import tools
 from tests.support.actions.events import Event
@@ -50,6 +52,11 @@ class Repository:
         self.nyl("init", "--github", "--action", "acme/nyl@" + "a" * 40)
         self.world.git("config", "uploadpack.allowAnySHA1InWant", "true", cwd=self.world.origin)
         self.world.commit("Declare")
+
+    def has_operation(self, name: str) -> bool:
+        """Return whether the form of `nyl-operate` offers an operation, which an earlier release may lack."""
+        workflow = yaml.load((self.world.root / ".github/workflows/nyl-operate.yml").read_text(), yaml.BaseLoader)
+        return name in workflow["on"]["workflow_dispatch"]["inputs"]["operation"]["options"]
 
     def merge(self, base: str, head: str, message: str, *, squash: bool) -> str | None:
         """Create a merge commit without moving `main`. Return None if there is a conflict."""

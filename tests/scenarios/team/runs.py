@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from tests.scenarios.team import texts
+from tests.scenarios.team.checks import Undo
 from tests.scenarios.team.oracle import Oracle
 from tests.scenarios.team.project import Project
 from tests.scenarios.team.records import ENVIRONMENTS, Commit, Deployment
@@ -17,21 +18,35 @@ class Runs(Scheduler):
         super().__init__(project, api, log)
         self._oracle = oracle
         self._promotion: Run | None = None
+        self._undos: set[Run] = set()  # Includes the approvals that continue one.
 
     def _run_started(self, run: Run) -> None:
         run.planned = dict(self._oracle.live)
         run.overtaken = set()
+        if run.is_undo or (run.is_rollback and run.approves and self.last in self._undos):
+            self._undos.add(run)
+        self._count(run, Undo.STARTED)
 
     def _job_ended(self, run: Run, job: EndedJob) -> None:
-        if job.environment and run.workflow == "nyl-promote":
+        if job.environment == "prod" and self._promotes(run):
             self._promotion = run
+        if job.environment:
+            self._count(run, Undo.RAN)
+        elif job.has_failed:
+            self._count(run, Undo.REFUSED)
         for name in ENVIRONMENTS:
             deployment = self._deployment(run, name)
             if name == job.environment:
                 self._check_job(run, replace(deployment, review=texts.about_production(job.review), report=job.report))
             elif deployment.after != self._oracle.live[name]:
                 self._check_job(run, deployment)
-        return job
+
+    def _promotes(self, run: Run) -> bool:
+        return run.workflow == "nyl-promote" or (run.is_rollback and not self._commit(run, "prod").is_hotfix)
+
+    def _count(self, run: Run, situation: Undo) -> None:
+        if run.is_undo and run.attempt == 1:
+            self._oracle.exercised[situation] += 1
 
     def _deployment(self, run: Run, environment: str) -> Deployment:
         origin = self._origin(run, environment)
@@ -40,7 +55,8 @@ class Runs(Scheduler):
             environment,
             self._commit(run, environment),
             self._project.snapshot(environment),
-            is_chosen=origin is not None and "revision" in origin.form,
+            is_chosen=origin is not None and origin.is_chosen,
+            is_undo=run in self._undos,
             is_repair=run.is_repair and environment == run.environment,
             is_automatic=run.event.name == "push" and environment == "dev",
             promotion=origin.summary if is_promotion else "",
@@ -62,7 +78,7 @@ class Runs(Scheduler):
         origin = self._origin(run, environment)
         if origin is None:
             return self._project.commits[0]
-        if origin.is_reapply or (origin.workflow == "nyl-promote" and "revision" not in origin.form):
+        if origin.is_reapply or origin.is_undo or (origin.workflow == "nyl-promote" and "revision" not in origin.form):
             # nyl selects the commit, and the summary names it.
             return self._project.find(texts.source_commit(origin.summary) or origin.commit.sha)
         return origin.commit
@@ -73,6 +89,7 @@ class Runs(Scheduler):
         changes = self._oracle.job_ended(deployment)
         if changes:
             self._log.add(f"      {deployment.environment}: {changes}")
+            self._count(run, Undo.CHANGED)
         if changes or deployment.is_chosen:
             for other in set(self._runs) - {run}:
                 other.overtaken.add(deployment.environment)
@@ -89,7 +106,7 @@ class Runs(Scheduler):
                 self._oracle.merge_failed(run.commit)
         elif is_tip or not any("SUPERSEDED" in job.text for job in run.jobs.values()):
             for name in sorted(self._shown_as_deployed(run)):
-                self._oracle.passed(name, self._commit(run, name), is_chosen="revision" in run.form)
+                self._oracle.passed(name, self._commit(run, name), is_chosen=run.is_chosen)
                 self._check_secret(run, name)
 
     def _check_reapply(self, run: Run) -> None:
@@ -107,7 +124,7 @@ class Runs(Scheduler):
         """Return the environments that must match the commit of a run that has not failed."""
         environments = set()
         # A promoted environment has no stage, so even `nyl-approve` deploys nothing else.
-        if "revision" in run.form or (self._project.is_promoted and run.environment == "prod"):
+        if run.is_chosen or (self._project.is_promoted and run.environment == "prod"):
             environments = {run.environment}
         elif run.workflow in ("nyl-reconcile", "nyl-approve"):
             environments = set(self._project.following) - run.overtaken - set(run.form.get("skip", "").split())

@@ -62,6 +62,18 @@ class Run:
         return self.form.get("operation") == "reapply"
 
     @property
+    def is_rollback(self) -> bool:
+        return self.form.get("operation") == "rollback"
+
+    @property
+    def is_undo(self) -> bool:
+        return self.is_rollback and "revision" not in self.form
+
+    @property
+    def is_chosen(self) -> bool:
+        return self.is_rollback or "revision" in self.form
+
+    @property
     def approves(self) -> bool:
         return bool(self.form.keys() & {"digests", "id", "teardown"})
 

@@ -15,7 +15,7 @@ _COMMITTING = ("open", "update", "ship", "bot", "queue", "push")
 STEPS = frozenset(
     {
         *(f"{step}:{change}" for step in _COMMITTING for change in (*CHANGES, "revert", "backport")),
-        *(f"{step}:{environment}" for step in ("rollback", "drift", "reapply") for environment in ENVIRONMENTS),
+        *(f"{step}:{environment}" for step in ("rollback", "undo", "drift", "reapply") for environment in ENVIRONMENTS),
         *("merge", "start", "approve", "approve:oldest", "reject", "promote", "follow", "drift", "reconcile"),
         *("rerun:failed", "rerun:oldest", "rerun:newest", "hotfix", "follow:rotation"),
     }
@@ -64,6 +64,10 @@ class Team(People):
             self._dispatch("nyl-operate", {"operation": "deploy", "environment": environment, **form})
         else:
             self._dispatch("nyl-promote", {"path": PROMOTION_PATH, **form})
+
+    def undo(self, environment: str) -> None:
+        """Start the operation `rollback`, which chooses the commit."""
+        self._dispatch("nyl-operate", {"operation": "rollback", "environment": environment, "reason": "Broken"})
 
     def hotfix(self) -> None:
         """Branch from the last commit that worked in `prod`, and deploy that branch."""
@@ -137,6 +141,8 @@ class Team(People):
 
     def _would_follow(self, advice: texts.Advice) -> bool:
         if advice.form.get("operation") in ("hold", "state-forget"):
+            return False
+        if self.is_settling and advice.form.get("operation") == "rollback":
             return False
         if not advice.form:
             # The other workflows have required inputs, so the text only mentions them.

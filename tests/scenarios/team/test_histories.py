@@ -17,6 +17,7 @@ SETTLING = {
     "reapply-after-hotfix": "promote",
     "rotation-after-hotfix": "promote",
     "old-gate-after-hotfix": "reconcile approve",
+    "undone-volume": "promote follow follow",
     "stalled-team": "push:docs retry:payments follow approve",
 }
 """The steps that the team needs after each history to get `main` deployed."""

@@ -304,3 +304,36 @@ def test_a_rollback_may_stop_merges_until_a_newer_run_passes(oracle):
 def test_a_history_ends_with_main_deployed_and_a_passing_run(oracle, tip, has_passed, expected):
     oracle.settled(tip, has_passed=has_passed)
     assert violated(oracle) == expected
+
+
+FAILING = child(RELEASE, "Release a failure", app="v2-failing")
+PATCHED = child(RELEASE, "Patch", patch="cold")
+
+
+@pytest.mark.parametrize(
+    ("environment", "releases", "restored", "is_right"),
+    [
+        ("dev", [RELEASE, FIX], [RELEASE], True),
+        ("dev", [RELEASE, FIX], [FIX], True),
+        ("dev", [RELEASE, FIX], [FIRST], False),
+        ("dev", [RELEASE, FIX], [RELEASE, FIRST], False),
+        ("dev", [PATCHED], [RELEASE], False),
+        ("dev", [RELEASE, FAILING, child(FAILING, "Fix", app="v3")], [FAILING], True),
+        ("prod", [RELEASE, FAILING, child(FAILING, "Fix", app="v3")], [FAILING], False),
+        ("prod", [HOTFIX], [FIRST], True),
+    ],
+)
+def test_an_undo_restores_the_previous_release_or_changes_nothing(oracle, environment, releases, restored, is_right):
+    for commit in releases:
+        deploy(oracle, commit, environment)
+    for commit in restored:
+        deploy(oracle, commit, environment, is_chosen=True, is_undo=True)
+    assert ("misdirected" not in violated(oracle)) is is_right
+
+
+@pytest.mark.parametrize(("restored", "expected"), [(FIRST, ""), (RELEASE, "misdirected")])
+def test_an_undo_skips_a_release_that_was_rolled_back(oracle, restored, expected):
+    roll_back_release(oracle)
+    deploy(oracle, FIX)
+    deploy(oracle, restored, is_chosen=True, is_undo=True)
+    assert violated(oracle) == expected

@@ -21,9 +21,12 @@ def random_step(teams: Teams, random: Random) -> str:
         (waiting, {"approve": 10 if oracle.stall(PLATFORM) else 2, "reject": 2}),
         (len(waiting) > 1, {"approve:oldest": 3}),
         (teams.approval(), {"follow": 1.5}),
+        (teams.can_promote(), {"promote": 6}),
         (True, {f"retry:{pipeline}": 0.5 for pipeline in teams.retries()}),
     ]
     for name in ENVIRONMENTS:
+        if name in teams.project.promoted:
+            continue
         # A stalled platform stops everyone, which leaves less to check.
         weight = 0.25 if pipeline_of(name) == PLATFORM else 1
         options += [
@@ -51,17 +54,20 @@ def settling_steps(teams: Teams) -> Iterator[str]:
     yield from (f"skip:release:{pipeline}" for pipeline in teams.project.tip.failing)
     yield from ("start" for _ in teams.runs.having(State.QUEUED))
     yield from _reviews(teams)
-    has_stalled = True
-    while has_stalled and (teams.oracle.outdated(teams.project.tip) or teams.has_failure()):
+    needs_merge = True
+    while needs_merge and (teams.oracle.outdated(teams.project.tip) or teams.has_failure()):
         yield "push:docs"
         yield from _reviews(teams)
         # A deletion whose own run was skipped stalls its team only now, and stops the whole run.
-        has_stalled = teams.approval() is not None
+        needs_merge = teams.approval() is not None
         yield from _approvals(teams)
         for pipeline in teams.retries():
             if pipeline in map(pipeline_of, teams.oracle.outdated(teams.project.tip)):
                 yield f"retry:{pipeline}"
                 yield from _approvals(teams)
+        if teams.can_promote():
+            yield "promote"
+            needs_merge = True  # A promotion does not deploy its readers.
 
 
 def _reviews(teams: Teams) -> Iterator[str]:

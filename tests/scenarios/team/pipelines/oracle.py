@@ -8,6 +8,7 @@ from tests.scenarios.team.pipelines.records import (
     ENVIRONMENTS,
     PIPELINES,
     PLATFORM,
+    PLATFORM_PRODUCTION,
     TEAMS,
     Change,
     affects,
@@ -15,7 +16,7 @@ from tests.scenarios.team.pipelines.records import (
     environments_of,
     pipeline_of,
 )
-from tests.scenarios.team.records import Changes, Commit, Snapshot, difference
+from tests.scenarios.team.records import Changes, Commit, Resources, Snapshot, difference
 from tests.scenarios.team.texts import about, announced, retries_in
 
 _Values = set[tuple[str, str, str | None]]
@@ -36,7 +37,7 @@ class Expectation:
 class PipelineOracle(Checker):
     """Knows what exists, which environments are stalled, and which deletions people have seen."""
 
-    def __init__(self, first: Commit, live: Mapping[str, Snapshot]) -> None:
+    def __init__(self, first: Commit, live: Mapping[str, Snapshot], promoted: Collection[str] = ()) -> None:
         super().__init__(live)
         self.held: set[str] = set()
         self.failed: set[str] = set()
@@ -44,6 +45,7 @@ class PipelineOracle(Checker):
         self.stops: dict[str, str] = {}
         """Why an environment's newest job has not succeeded, such as `rejected`."""
         self._paused: set[str] = set()
+        self._promoted = promoted
         self._tip = first
         self._names = tuple(first.resources)
         self._consents: set[tuple[str, str]] = set()
@@ -64,7 +66,7 @@ class PipelineOracle(Checker):
             self._consents |= {(name, volume) for volume in announced(about(name, comment)) & commit.changes.keys()}
 
     def outdated(self, commit: Commit) -> list[str]:
-        return [name for name in ENVIRONMENTS if self.live[name].resources != declared_for(pipeline_of(name), commit)]
+        return [name for name in ENVIRONMENTS if self.live[name].resources != self._wanted(name, commit)]
 
     def stall(self, pipeline: str) -> str | None:
         """Return why a pipeline has not deployed `main`, unless it only lacks a run."""
@@ -135,6 +137,10 @@ class PipelineOracle(Checker):
         is_read = name == PLATFORM and pipeline != PLATFORM
         staged = self._ever_live if job.is_rollback or is_read else self._live_during[job.run]
         earlier = [f"{each}-staging" for each in (PIPELINES if name == PLATFORM else [pipeline])]
+        if name == PLATFORM and self._promoted:
+            # A promotion needs only its own source.
+            staged = self._ever_live
+            earlier = ["platform-staging"]
         missed = [each for each in earlier if (each, name, value) not in staged]
         self._check(Check.UNSTAGED, not missed, f"{job.environment} got {name} = {value} without {missed}")
         if pipeline == PLATFORM:
@@ -145,12 +151,19 @@ class PipelineOracle(Checker):
         names = environments_of(team)
         deletions = {(name, volume) for name in names for volume in self._deletions(name, commit)}
         is_stopped = (self.held | self._paused).intersection(names)
-        return team not in commit.failing and not is_stopped and deletions <= self._consents
+        fails = any(f"-{team}-" in commit.resources[name] for name in commit.failing)
+        return not fails and not is_stopped and deletions <= self._consents
 
     def _behind(self, pipeline: str, commit: Commit) -> list[str]:
         # A hold stalls its pipeline even if no change is pending.
-        unfinished = self.held.union(self.outdated(commit))
+        unfinished = self.held.union(self.outdated(commit)).difference(self._promoted)
         return [name for name in environments_of(pipeline) if name in unfinished]
+
+    def _wanted(self, environment: str, commit: Commit) -> Resources:
+        pipeline = pipeline_of(environment)
+        declared = declared_for(pipeline, commit)
+        reads_promotion = self._promoted and pipeline in TEAMS and environment.endswith("-production")
+        return {**declared, **self.live[PLATFORM_PRODUCTION].resources} if reads_promotion else declared
 
     def _deletions(self, environment: str, commit: Commit) -> set[str]:
         return self.live[environment].volume_ids.keys() - commit.resources.keys()

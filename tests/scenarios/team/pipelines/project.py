@@ -1,11 +1,13 @@
 """A repository that two teams share with their platform."""
 
 import re
+from pathlib import Path
 
 from tests.scenarios.team.changes import ENVIRONMENT, declare_root, docs, write_volume
-from tests.scenarios.team.pipelines.records import ENVIRONMENTS, PIPELINES, PLATFORM, STAGES, TEAMS
+from tests.scenarios.team.pipelines.records import ENVIRONMENTS, PIPELINES, PLATFORM, PLATFORM_PRODUCTION, STAGES, TEAMS
 from tests.scenarios.team.project import DeployedProject, read_resources
 from tests.scenarios.team.records import Commit, Snapshot
+from tests.support.worlds.declarations import resource
 
 CHANGES = {
     "docs": 2,
@@ -30,7 +32,12 @@ echo "${NETWORK:-$version}" > "$1/$2/platform"
 
 
 class SharedProject(DeployedProject):
-    reviewed = ("platform-production", "payments-production")
+    reviewed = (PLATFORM_PRODUCTION, "payments-production")
+
+    def __init__(self, directory: Path, *, is_promoted: bool, release: Path | None = None) -> None:
+        self.promoted = (PLATFORM_PRODUCTION,) if is_promoted else ()
+        """The environments that no merge deploys."""
+        super().__init__(directory, "promoted-platform" if is_promoted else "pipelines", release)
 
     def read_commit(self, sha: str, subject: str) -> Commit:
         text = self.world.git("grep", "", sha, "--", "versions", "*/volume_*.tf")
@@ -71,6 +78,9 @@ class SharedProject(DeployedProject):
         pipelines = "".join(f'{name} = "{name}-*"\n' for name in PIPELINES)
         self.world.write("nyl.toml", f"{stages}[github.pipelines]\n{pipelines}")
         self._declare_pipeline(PLATFORM, writes={"id": "$version"})
+        if self.promoted:
+            path = {"from": {"environment": "platform-staging"}, "to": {"environment": PLATFORM_PRODUCTION}}
+            self.world.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", PLATFORM, path))
         network = {"fromUnit": {"environment": "platform-{{ values.stage }}", "unit": PLATFORM, "output": "id"}}
         for team in TEAMS:
             self._declare_pipeline(team, env={"values": {"NETWORK": network}})
@@ -81,7 +91,9 @@ class SharedProject(DeployedProject):
     def _declare_pipeline(self, name: str, **spec: object) -> None:
         labels = {"team": name}
         for stage in STAGES:
-            self.world.environment(f"{name}-{stage}", unitSelector={"matchLabels": labels}, values={"stage": stage})
+            environment = f"{name}-{stage}"
+            source = {"source": {"fromPromotion": {"path": name}}} if environment in self.promoted else {}
+            self.world.environment(environment, unitSelector={"matchLabels": labels}, values={"stage": stage}, **source)
         self._release_version(name, "v0")
         arguments = [str(self.cloud), ENVIRONMENT, name]
         files = [f"versions/{name}", f"scripts/{name}.sh"]
@@ -92,4 +104,6 @@ class SharedProject(DeployedProject):
         self.nyl("state", "init", "--all")
         for environment in ENVIRONMENTS:
             (self.cloud / environment).mkdir(parents=True)
+            if environment in self.promoted:
+                self.nyl("promote", PLATFORM)
             self.nyl("reconcile", "-e", environment)

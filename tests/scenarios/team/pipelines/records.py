@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from tests.scenarios.team.records import Commit, Resources, Snapshot
 
 PLATFORM = "platform"
+PLATFORM_PRODUCTION = "platform-production"
 TEAMS = ("payments", "search")
 PIPELINES = (PLATFORM, *TEAMS)
 STAGES = ("staging", "production")

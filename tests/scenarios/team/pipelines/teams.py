@@ -4,7 +4,7 @@ from tests.scenarios.team import texts
 from tests.scenarios.team.people import People
 from tests.scenarios.team.pipelines.oracle import PipelineOracle
 from tests.scenarios.team.pipelines.project import CHANGES, SharedProject
-from tests.scenarios.team.pipelines.records import ENVIRONMENTS, PIPELINES, pipeline_of
+from tests.scenarios.team.pipelines.records import ENVIRONMENTS, PIPELINES, PLATFORM, pipeline_of
 from tests.scenarios.team.pipelines.runs import PipelineRuns
 from tests.scenarios.team.records import Commit
 from tests.scenarios.team.scheduler import Log, State
@@ -17,14 +17,14 @@ PIPELINE_STEPS = frozenset(
         *(f"{step}:{change}" for step in COMMITTING for change in CHANGES),
         *(f"{step}:{environment}" for step in ("hold", "resume", "rollback") for environment in ENVIRONMENTS),
         *(f"retry:{pipeline}" for pipeline in PIPELINES),
-        *("start", "approve", "approve:oldest", "reject", "follow"),
+        *("start", "approve", "approve:oldest", "reject", "follow", "promote"),
     }
 )
 
 
 class Teams(People):
     def __init__(self, project: SharedProject, api: GitHubServer, log: Log) -> None:
-        oracle = PipelineOracle(project.tip, {name: project.snapshot(name) for name in ENVIRONMENTS})
+        oracle = PipelineOracle(project.tip, {name: project.snapshot(name) for name in ENVIRONMENTS}, project.promoted)
         super().__init__(project, api, oracle, PipelineRuns(project, api, oracle, log))
 
     # Steps
@@ -49,6 +49,10 @@ class Teams(People):
         if commit := self.rollback_target(environment):
             self._operate("deploy", environment, revision=commit.sha)
 
+    def promote(self) -> None:
+        if self.project.promoted:
+            self._run_approved("nyl-promote", {"path": PLATFORM})
+
     def follow(self) -> None:
         if advice := self.approval():
             self._dispatch(advice.workflow, advice.form, self.runs.last.failure)
@@ -62,6 +66,10 @@ class Teams(People):
     def rollback_target(self, environment: str) -> Commit | None:
         *earlier, current = self.runs.complete[environment]
         return next((commit for commit in reversed(earlier) if current.is_after(commit)), None)
+
+    def can_promote(self) -> bool:
+        live = self.oracle.live
+        return any(live[name] != live["platform-staging"] for name in self.project.promoted)
 
     def approval(self) -> texts.Advice | None:
         """Return the approval that the last run asks for. One with a digest takes precedence."""
@@ -77,7 +85,11 @@ class Teams(People):
         return texts.retries_in(merges[-1].summary) if merges else {}
 
     def _operate(self, operation: str, environment: str, **form: str) -> None:
-        """Run an operation, which its reviewer approves at once."""
-        self._dispatch("nyl-operate", {"operation": operation, "environment": environment, "reason": "Outage", **form})
+        form |= {"operation": operation, "environment": environment, "reason": "Outage"}
+        self._run_approved("nyl-operate", form)
+
+    def _run_approved(self, workflow: str, form: dict[str, str]) -> None:
+        """Run a workflow, which its reviewer approves immediately."""
+        self._dispatch(workflow, form)
         if self.runs.having(*State)[-1].waiting:
             self.approve()

@@ -137,3 +137,17 @@ def test_settling_must_deploy_everything(oracle, deployed, expected):
     deploy(oracle, commit, *deployed)
     oracle.settled(commit, has_passed=True)
     assert violated(oracle) == expected
+
+
+@pytest.mark.parametrize(("deployed", "expected"), [(SEARCH, ""), (SEARCH[:1], "blocked")])
+def test_a_platform_that_only_awaits_its_promotion_must_not_block_a_team(deployed, expected):
+    oracle = PipelineOracle(FIRST, {name: snapshot(name, FIRST) for name in ENVIRONMENTS}, ["platform-production"])
+    oracle.run_started(1)
+    platform = merge(oracle, platform="v1")
+    deploy(oracle, platform, *STAGING)
+    release = merge(oracle, platform, search="v1")
+    expectation = oracle.expect(release)
+    deploy(oracle, release, deployed[0])
+    deploy(oracle, Commit("mixed", "", release.resources | {"platform": "v0"}), *deployed[1:])
+    oracle.merge_ran(expectation, deployed, (), "")
+    assert violated(oracle) == expected
