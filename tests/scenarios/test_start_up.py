@@ -56,6 +56,7 @@ _ARGUMENTS = {
     "get output": "database/host",
     "get artifact": "database/none",
     "promote": "dev-to-staging",
+    "rollback": "--dry-run",
     "teardown": "--all",
     "preview up": "pr-7",
     "preview down": "pr-7",
