@@ -106,6 +106,14 @@ def test_a_change_runs_what_it_concerns(running: PlatformWorld, path: str, old: 
 
 
 @pytest.mark.long
+def test_a_rollback_publishes_the_old_image_without_a_build(running: PlatformWorld) -> None:
+    before = container(running)["image"]
+    assert "STEP 1/" in running.change("services/web/index.html", "Shop", "Pears").reconcile().stderr
+    assert "STEP 1/" not in running.report("rollback", "-e", "dev", "--yes").stderr
+    assert container(running)["image"] == before
+
+
+@pytest.mark.long
 def test_prod_waits_for_the_digest_of_each_change_and_of_each_removal(running: PlatformWorld) -> None:
     # Skip staging: deploying it would only repeat the example's script.
     running.change("environments/promotions.yaml", "from: {environment: staging}", "from: {environment: dev}")
