@@ -65,6 +65,7 @@ NAMED = {
     "repeated-undo": "push:label push:release push:docs undo:dev undo:dev",
     "undone-volume": "promoted push:add promote undo:prod follow",
     "undone-hotfix": "promoted hotfix undo:prod",
+    "refused-undo": "push:release reapply:dev undo:dev follow",
     "late-undo": "push:release approve undo:prod push:release approve approve",
     "stalled-team": "pipelines push:remove:payments ship:release:search",
     "shared-run": "pipelines skip:failing:payments push:release:search push:docs",

@@ -85,7 +85,9 @@ class Run:
     def failure(self) -> str:
         """The summaries of the failed steps."""
         steps = [step for job in self.jobs.values() for step in job.steps]
-        return texts.visible("\n".join(step.summary for step in steps if step.conclusion == "failure"))
+        # The step that refuses a rollback has `continue-on-error`, and a later one fails its job.
+        failed = [step for step in steps if (step.outcome if self.is_rollback else step.conclusion) == "failure"]
+        return texts.visible("\n".join(step.summary for step in failed))
 
 
 @dataclass
