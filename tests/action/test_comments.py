@@ -138,7 +138,7 @@ def test_unplanned_units_fail_the_check_except_for_forks(plans: Plans, world: Wo
     assert run.failed
     assert "(1 not planned)" in run.step("run").summary
     assert "The plan is incomplete" in run.step("run").summary
-    assert "an entry in `github.secrets` is enough)" in run.step("run").summary
+    assert "if `github.secrets` lists it)" in run.step("run").summary
     assert not plans.on(pull_request(head, head=head, fork="other/shop"), fail_on_unplanned="true").failed
     assert not plans.on(pull_request(head, head=head)).failed
 

@@ -22,14 +22,14 @@ _SIMPLE_LINES = re.compile(r"[\n\x20-\x5f\x61-\x7d]*")
 _SIMPLE_NAME = re.compile(r"[\w./=:-]+", re.ASCII)
 _BACKTICKS = re.compile(r"`+")
 _TILDES = re.compile(r"~+")
-_LETTERS = r"\(?[A-Za-z]+(?:'[a-z]+)?\)?|\(?[a-z]+(?:-[a-z]+)+\)?"
+_LETTERS = r"\(?[A-Za-z]+(?:'[a-z]+|(?<=s)')?\)?|\(?[a-z]+(?:-[a-z]+)+\)?"
 _WORD = re.compile(rf"{_LETTERS}|\d{{1,6}}")
 _WORDS = re.compile(rf"(?:(?:(?:{_LETTERS})[,;:.!?]?|\d{{1,6}}[,;:!?]?)(?: |$))*")
 _COMMIT = re.compile(r"(?<![A-Za-z])[A-Fa-f]{7,}(?![A-Za-z])")
 _ENDING = re.compile(r"[,;:.!?]$")
 _OPENS = re.compile(r"\([^()]+")
 _CLOSES = re.compile(r"[^()]+\)")
-_QUOTED = re.compile(r"(?<![`\w])`([^`]+)`([,;:.!?]?)(?![`\w])")
+_QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
 _TAB = 4
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
 _MARKER = re.compile(r"( *)([-+~])( .*)")
@@ -174,7 +174,8 @@ def _tokens(text: str) -> list[_Token]:
     end = 0
     for quoted in _QUOTED.finditer(text):
         tokens += _words(text[end : quoted.start()])
-        tokens.append(_Token(quoted[1], quoted[2], is_plain=False))
+        opening, content, ending = quoted.groups()
+        tokens.append(_Token(content, ending, is_plain=False, opening=opening))
         end = quoted.end()
     return tokens + _words(text[end:])
 

@@ -77,6 +77,7 @@ def test_a_fence_ends_where_it_should(text: str) -> None:
         ("run `nyl recover -e dev`, or `x y`.", "run `nyl recover -e dev`, or `x y`."),
         ("failed (main.tf line 13); see f(x)", "failed (`main.tf` line `13`); see `f(x)`"),
         ("", ""),
+        ("the units' files (`a` or `b`), then", "the units' files (`a` or `b`), then"),
     ],
 )
 def test_prose_reads_well(text: str, shown: str) -> None:
