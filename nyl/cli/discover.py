@@ -1,7 +1,7 @@
 """The `nyl discover` command."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
@@ -115,8 +115,20 @@ def _text(report: "Report") -> str:
         return f"{documents}\n" + "".join(f"# {line}".rstrip() + "\n" for line in notes.splitlines())
     files = {unit["file"] for unit in units}
     created = "".join(f"Created {path}.\n" for path in written if path not in files)
-    next_step = "Next: review the units, then run `nyl validate`."
-    return f"{_inferred(units)}{created}Wrote {summary}\n{next_step}\n"
+    steps = "".join(f"  {step}\n" for step in _review_steps(units))
+    return f"{_inferred(units)}{created}Wrote {summary}\nNext: review the units, then run `nyl validate`.\n{steps}"
+
+
+def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the checks that need knowledge of the repository's own jobs."""
+    yield "If your jobs never deploy a module, such as a bootstrap, set its unit's `enabled: false`."
+    yield "nyl runs no other step of your jobs, such as a build or a migration."
+    if len(units) > 1:
+        yield "An environment's units run in parallel, unless nyl detects a remote state or a Terragrunt dependency."
+        yield "To run a unit after another, add `dependsOn: [{unit: NAME}]` under its spec."
+    if any(unit["review"] for unit in units):
+        yield "If a value differs by environment, set `values: {size: small}` under every Environment's spec, and write"
+        yield "`'{{ values.size }}'` in the unit. The environment's name is `'{{ environment.metadata.name }}'`."
 
 
 def _inferred(units: Sequence[Mapping[str, Any]]) -> str:

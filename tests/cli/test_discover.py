@@ -440,3 +440,10 @@ def test_remote_modules_share_one_warning_and_get_env_needs_a_review(world: Worl
     [warning] = [each["message"] for each in report.diagnostics if "analyst" in each["message"]]
     assert "Also in web" in warning
     assert ["no default for RELEASE" in unit["yaml"] for unit in report.json["details"]["units"]] == [True, True]
+
+
+def test_the_next_steps_are_printed_once(world: World) -> None:
+    world.write("a/main.tf", root("a") + WORKSPACE).write("b/main.tf", root("b") + WORKSPACE)
+    text = world.nyl("discover", "--write").stdout
+    for advice in ("bootstrap", "no other step", "dependsOn: [{unit: NAME}]", "{{ values.size }}"):
+        assert text.count(advice) == 1

@@ -3,16 +3,14 @@
 The lists are only printed. The user chooses each one's environment, because every branch's plans then receive it.
 """
 
-import json
 import textwrap
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
 
 import yaml
 
-from nyl.core.diagnostics import Location
 from nyl.engine.discovery.job_variables import JobVariable
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.discovery import AdoptionProblem
@@ -20,70 +18,97 @@ from nyl.units.terraform.discovery import AdoptionProblem
 _SETTINGS = {"secrets": "secrets", "vars": "variables"}
 """The key in [github] for each of GitHub's contexts."""
 _FIX = (
-    "paste each list under [github.environments.NAME] in nyl.toml, or under [github] if it is for all environments; "
-    "the plans of every branch then receive these repository secrets; if nyl's workflows exist, run "
-    "`nyl update github`"
+    "for each job that nyl replaces, paste its list under [github.environments.NAME] in nyl.toml, or under [github] if "
+    "it is for all environments; the plans of every branch then receive these repository secrets; if nyl's workflows "
+    "exist, run `nyl update github`"
 )
+_ENVIRONMENT_NOTE = (
+    "A job with `environment:` may read that GitHub environment's values. Plans cannot read those, and deployments "
+    "can only if nyl's environment has the same name."
+)
+_REPRINT_NOTE = "To print the lists again after --write, move the units' files out of the project first."
 
 
 def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator[AdoptionProblem]:
     """Yield one warning that contains each distinct list, if a job reads any of the variables from GitHub."""
     ordered = sorted(dict.fromkeys(variables), key=attrgetter("location"))
-    lists: dict[str, list[Location]] = {}
+    lists: dict[str, list[str]] = {}
+    has_environments = False
     for file, in_file in groupby(ordered, attrgetter("location.file")):
-        for group in _split(list(in_file), _jobs(tree.read(file) or b"")):
-            if settings := "".join(_settings(group)):
-                lists.setdefault(settings, []).append(group[0].location)
+        workflow = _parse(tree.read(file) or b"")
+        names = {job: name for name, job in _fields(workflow, "jobs").items()}
+        parameters = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
+        for job, group in _split(list(in_file), list(names)):
+            if settings := "".join(_settings(group, parameters)):
+                description = _describe(names[job], job) if job else ""
+                lists.setdefault(settings, []).append(f"{group[0].location}{description}")
+                has_environments |= "environment" in _fields(job)
     text = ""
-    for settings, locations in lists.items():
-        text += "".join(f"\n# {location}" for location in dict.fromkeys(locations)) + settings
+    for settings, headings in lists.items():
+        text += "".join(f"\n# {' '.join(heading.split())}" for heading in dict.fromkeys(headings)) + settings
     if text:
-        yield AdoptionProblem(f"nyl's jobs lack these values from GitHub:{textwrap.indent(text, '  ')}", _FIX)
+        notes = [_ENVIRONMENT_NOTE] if has_environments else []
+        problem = f"nyl's jobs lack these values from GitHub:{textwrap.indent(text, '  ')}"
+        yield AdoptionProblem("\n".join([problem, *notes, _REPRINT_NOTE]), _FIX)
 
 
-def _split(variables: Sequence[JobVariable], parts: Sequence[yaml.Node]) -> Iterator[list[JobVariable]]:
-    """Yield the variables of each job or step in `parts`, followed by those that it inherits."""
+def _describe(name: str, job: yaml.Node) -> str:
+    environment = _fields(job, "environment").get("name") or _fields(job).get("environment")
+    if isinstance(environment, yaml.ScalarNode):
+        return f", job {name}, environment: {environment.value}"
+    return f", job {name}"
+
+
+def _split(
+    variables: Sequence[JobVariable], parts: Sequence[yaml.Node]
+) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
+    """Yield each job or step in `parts` with its variables, followed by those that it inherits."""
     by_part = {part: [each for each in variables if each.location.line in _lines(part)] for part in parts}
     shared = [each for each in variables if not any(each in own for own in by_part.values())]
     if not parts:
-        yield from _unambiguous(shared)
+        yield from ((None, group) for group in _unambiguous(shared))
     for part, own in by_part.items():
-        overridden = {each.name for each in own}
-        group = [*own, *(each for each in shared if each.name not in overridden)]
+        overridden = {each.exported_name for each in own}
+        group = [*own, *(each for each in shared if each.exported_name not in overridden)]
         if _conflicting(group):  # one job may deploy several environments
-            yield from _split(group, _children(part, "steps"))
+            yield from ((part, in_step) for _, in_step in _split(group, _steps(part)))
         else:
-            yield group
+            yield part, group
 
 
 def _unambiguous(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]]:
     """List conflicting assignments separately, so that no list mixes the secrets of two environments."""
     conflicting = _conflicting(variables)
-    yield [each for each in variables if each.name not in conflicting]
-    yield from ([each] for each in variables if each.name in conflicting)
+    yield [each for each in variables if each.exported_name not in conflicting]
+    yield from ([each] for each in variables if each.exported_name in conflicting)
 
 
 def _conflicting(variables: Sequence[JobVariable]) -> set[str]:
     """Return the names that are set from several secrets or variables. GitHub ignores the case of those."""
-    sources = {(each.name, each.source.lower()) for each in variables if each.source}
+    sources = {(each.exported_name, each.source.lower()) for each in variables if each.source}
     counts = Counter(name for name, _ in sources)
     return {name for name, count in counts.items() if count > 1}
 
 
-def _jobs(workflow: bytes) -> list[yaml.Node]:
+def _parse(workflow: bytes) -> yaml.Node | None:
     try:
-        return _children(yaml.compose(workflow + b"\n", Loader=yaml.BaseLoader), "jobs")
+        node: yaml.Node | None = yaml.compose(workflow + b"\n", Loader=yaml.BaseLoader)
     except (yaml.YAMLError, RecursionError):
-        return []
+        return None
+    return node
 
 
-def _children(node: yaml.Node | None, field: str) -> list[yaml.Node]:
-    """Return the values of the mapping or list in a node's field."""
+def _fields(node: yaml.Node | None, *path: str) -> dict[str, yaml.Node]:
+    """Return the fields of the mapping at a path, if it exists."""
+    for field in path:
+        node = _fields(node).get(field)
     entries = node.value if isinstance(node, yaml.MappingNode) else ()
-    collection = next((value for key, value in entries if key.value == field), None)
-    if isinstance(collection, yaml.MappingNode):
-        return [value for _, value in collection.value]
-    return collection.value if isinstance(collection, yaml.SequenceNode) else []
+    return {key.value: value for key, value in entries if isinstance(key, yaml.ScalarNode)}
+
+
+def _steps(job: yaml.Node) -> list[yaml.Node]:
+    steps = _fields(job).get("steps")
+    return steps.value if isinstance(steps, yaml.SequenceNode) else []
 
 
 def _lines(node: yaml.Node) -> range:
@@ -93,14 +118,23 @@ def _lines(node: yaml.Node) -> range:
     return range(node.start_mark.line + 1, last + 1)
 
 
-def _settings(variables: Sequence[JobVariable]) -> Iterator[str]:
+def _settings(variables: Sequence[JobVariable], parameters: Collection[str]) -> Iterator[str]:
     """Yield the settings of [github] that export the variables from their sources, each on a new line."""
-    sources = {f"TF_VAR_{each.name}": each.source for each in variables if each.source and each.is_listable}
+    sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
     for context, key in _SETTINGS.items():
-        entries = []
-        for name, source in sorted(sources.items()):
-            own_context, _, name_on_github = source.partition(".")
-            if own_context == context:
-                entries.append(name if name.upper() == name_on_github.upper() else f"{name}={name_on_github}")
+        entries = [
+            f"  {_entry(name, source, parameters)}\n"
+            for name, source in sorted(sources.items())
+            if source.startswith(f"{context}.")
+        ]
         if entries:
-            yield f"\n{key} = {json.dumps(entries, indent=2)}"
+            yield f"\n{key} = [\n{''.join(entries)}]"
+
+
+def _entry(name: str, source: str, parameters: Collection[str]) -> str:
+    """Return a list's line. `parameters` are the secrets that a reusable workflow declares, in lower case."""
+    context, _, name_on_github = source.partition(".")
+    if context == "secrets" and name_on_github.lower() in parameters:
+        # nyl.toml rejects the placeholder, so it cannot be overlooked.
+        return f'"{name}=<the secret that the caller passes as {name_on_github}>",'
+    return f'"{name}",' if name.upper() == name_on_github.upper() else f'"{name}={name_on_github}",'

@@ -75,13 +75,15 @@ def credential_variables(names: set[str]) -> list[str]:
 def unauthenticated_providers(modules: Iterable[Module]) -> list[str]:
     """Return the providers that may need a variable which `credential_variables` does not list."""
     used = set[str]()
-    configured = set[str]()
+    has_credentials: dict[str, list[bool]] = {}
     for module in modules:
         types = _providers(module)
         used.update(types.values())
-        configured.update(
-            types[block.name] for block in module.providers if any(map(_CREDENTIAL_ARGUMENT.search, block.settings))
-        )
+        for block in module.providers:
+            is_configured = any(map(_CREDENTIAL_ARGUMENT.search, block.settings))
+            has_credentials.setdefault(types[block.name], []).append(is_configured)
+    # Each alias of a provider authenticates separately.
+    configured = {name for name, blocks in has_credentials.items() if all(blocks)}
     # The github provider reads GITHUB_TOKEN, which in a workflow is the job's own token.
     covered = {name for name in used - {"github"} if credential_variables({name})}
     return sorted(used - configured - covered - _WITHOUT_CREDENTIALS)

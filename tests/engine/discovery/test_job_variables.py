@@ -14,7 +14,7 @@ from nyl.engine.discovery.job_variables import (
 )
 from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
-from nyl.units.terraform.discovery import AdoptionProblem, RootModule, review_warnings
+from nyl.units.terraform.discovery import AdoptionProblem, RootModule, review_requirements, review_warnings
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
@@ -48,7 +48,7 @@ def reviews(
         ("TF_VAR_user: ${{ secrets.A }} ${{ secrets.B }}", None),
         ("TF_VAR_user: ${{ secrets.A }},b", None),
         ("TF_VAR_user: ${{ secrets.A || 'b' }}", None),
-        ("TF_VAR_user: ${{ secrets.callers-name }}", None),
+        ("TF_VAR_user: ${{ secrets.callers-name }}", "secrets.callers-name"),
         ('tofu plan -var "user=${{ secrets.A }} b"', None),
         ("""tofu plan -var 'user="${{ secrets.A }}"'""", None),
         ("export TF_VAR_user ?= $(USER)", None),
@@ -76,11 +76,18 @@ def test_encodings_and_line_endings_do_not_change_the_result(encoding: str, newl
 
 def test_only_a_variable_that_the_unit_does_not_request_needs_an_edit_of_the_unit() -> None:
     workflow = f"{SECRET}TF_VAR_TAG: ${{{{ vars.TF_VAR_TAG }}}}\nTF_VAR_undeclared: a\n"
-    required, with_default = reviews({WORKFLOW: workflow}, env={"optional": ["TF_VAR_tag"]})
-    assert required.problem.endswith(f":\ntag ({WORKFLOW}:2)")
-    assert "passthrough" not in required.fix
-    assert with_default.fix == f"add `passthrough: [TF_VAR_user]` under spec.env; {required.fix}"
-    assert not with_default.disables
+    [review] = reviews({WORKFLOW: workflow}, env={"optional": ["TF_VAR_tag"]})
+    assert review.problem.endswith(f":\ntag ({WORKFLOW}:2)\nuser ({WORKFLOW}:1)")
+    assert "list them in `secrets`" in review.fix
+    assert "add `passthrough: [TF_VAR_user]` under spec.env" in review.fix
+    assert "spec.env.optional" in review.hint
+    assert not review.disables
+
+
+def test_a_steps_output_is_exported_from_the_setup_action() -> None:
+    [review] = reviews({WORKFLOW: "TF_VAR_user: ${{ steps.app.outputs.token }}"})
+    assert "nyl-setup" in review.fix
+    assert "[github]" not in review.fix
 
 
 def test_the_advice_about_image_tags_is_printed_once() -> None:
@@ -112,19 +119,44 @@ def test_a_remote_module_may_declare_any_variable_that_the_unit_lacks() -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "is_reported"),
+    ("value", "expected"),
     [
-        ('get_env("RELEASE")', True),
-        ('get_env("RELEASE", "")', False),
-        ('try(get_env("RELEASE"), "v1")', False),
-        ('get_env("GITHUB_TOKEN")', True),
-        ('[get_env("HOME"), get_env("USER"), get_env("GITHUB_SHA"), get_env("EXPORTED"), get_env("SET")]', False),
+        ('get_env("RELEASE")', ["has no default for RELEASE"]),
+        ('get_env("RELEASE", "")', ["will use its default for RELEASE"]),
+        ('try(get_env("RELEASE"), "v1")', ["will use its default for RELEASE"]),
+        ('get_env("GITHUB_TOKEN")', ["has no default for GITHUB_TOKEN"]),
+        ('[get_env("HOME"), get_env("USER"), get_env("GITHUB_SHA"), get_env("EXPORTED"), get_env("SET", "")]', []),
     ],
 )
-def test_get_env_without_a_default_needs_a_value(value: str, is_reported: bool) -> None:
+def test_get_env_is_reviewed_unless_its_variable_is_set(value: str, expected: list[str]) -> None:
     tree = tree_of({"app/terragrunt.hcl": f"inputs = {{ a = {value} }}"})
     root = TerragruntRoot(tree, "app", "tofu", {"env": {"values": {"SET": "a"}}})
-    assert bool(list(root.review_required_variables({"EXPORTED"}))) == is_reported
+    for review, text in zip(root.review_environment_variables({"EXPORTED"}), expected, strict=True):
+        assert text in review.problem
+        assert not review.disables
+
+
+@pytest.mark.parametrize("path", ['"../root.hcl"', 'find_in_parent_folders("root.hcl")'])
+def test_a_missing_include_is_reviewed(path: str) -> None:
+    files = {"app/terragrunt.hcl": f"include {{ path = {path} }}"}
+    [review] = TerragruntRoot(tree_of(files), "app", "tofu", {}).problems()
+    assert "`include`" in review.problem
+    assert not review.disables
+    assert not list(TerragruntRoot(tree_of(files | {"root.hcl": ""}), "app", "tofu", {}).problems())
+
+
+def test_an_archived_directory_may_need_a_jobs_build() -> None:
+    tree = tree_of({"app/main.tf": 'data "archive_file" "a" { source_dir = "src" }'})
+    [review] = review_requirements(RootModule(tree, "app", "tofu", {}))
+    assert "`prepare: " in review.fix
+    assert not review.disables
+    assert not list(review_requirements(RootModule(tree, "app", "tofu", {"prepare": "make"})))
+
+
+def test_one_alias_with_a_token_does_not_authenticate_the_others() -> None:
+    tree = tree_of({"app/main.tf": 'provider "github" { token = var.a }\nprovider "github" { alias = "b" }'})
+    [review] = review_requirements(RootModule(tree, "app", "tofu", {}))
+    assert "GITHUB_TOKEN" in review.problem
 
 
 def test_a_literal_in_another_job_is_still_reported() -> None:
@@ -141,7 +173,7 @@ def test_a_line_that_only_reads_the_variable_does_not_disagree() -> None:
 def test_the_pasted_lines_keep_the_default_env_and_repeat_no_setting() -> None:
     github = GitHubSettings(secrets={"TF_VAR_user": "USER"})
     [review] = reviews({WORKFLOW: SECRET}, {"env": {"optional": ["AWS_*"]}}, github)
-    assert review.fix == "copy the default env from nyl.toml to spec.env, and add `passthrough: [TF_VAR_user]` there"
+    assert review.fix.startswith("copy the default env from nyl.toml to spec.env, and add `passthrough: [TF_VAR_user]`")
 
 
 def test_a_listed_variable_is_lacking_until_the_jobs_export_it() -> None:

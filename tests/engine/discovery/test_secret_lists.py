@@ -6,7 +6,13 @@ import tomllib
 import pytest
 import yaml
 
-from nyl.engine.discovery.job_variables import job_variables, unexported_variables
+from nyl.core.diagnostics import NylError
+from nyl.engine.discovery.job_variables import (
+    job_variables,
+    other_job_variables,
+    unexported_requests,
+    unexported_variables,
+)
 from nyl.engine.discovery.secret_lists import secret_lists
 from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
@@ -22,13 +28,19 @@ def env(**secrets):
     return {"env": {f"TF_VAR_{name}": f"${{{{ secrets.{secret} }}}}" for name, secret in secrets.items()}}
 
 
-def printed(workflow, settings=""):
+def warning(workflow, settings=""):
     text = workflow if isinstance(workflow, str) else yaml.safe_dump(workflow, sort_keys=False)
     tree = tree_of({"app/main.tf": 'variable "a" {}\nvariable "b" {}\n', WORKFLOW: text.rstrip()})
     instances = {"prod": RootModule(tree, "app", "tofu", {})}
     github = load_config(settings.encode()).github
     variables = unexported_variables(job_variables(tree, RootDeployment("app")), instances, github)
-    return "".join(each.problem.partition("\n")[2] for each in secret_lists(tree, variables))
+    spec = {"env": {"optional": ["CLOUDFLARE_*", "GITHUB_OWNER"]}}
+    tokens = unexported_requests(list(other_job_variables(tree)), instances, spec, github)
+    return "".join(each.problem for each in secret_lists(tree, [*variables, *tokens]))
+
+
+def printed(workflow, settings=""):
+    return "\n".join(line for line in warning(workflow, settings).splitlines() if line.startswith(" "))
 
 
 @pytest.mark.parametrize(
@@ -57,7 +69,7 @@ def test_each_job_has_a_list(workflow, expected):
 def test_equal_lists_are_printed_once_with_their_locations():
     job = {"env": {"TF_VAR_A": "${{ vars.TF_VAR_A }}"}}
     text = printed(f"jobs:\n x: {job}\n y: {job}")
-    assert text.startswith(f"  # {WORKFLOW}:2\n  # {WORKFLOW}:3\n")
+    assert text.startswith(f"  # {WORKFLOW}:2, job x\n  # {WORKFLOW}:3, job y\n")
     assert tomllib.loads(text) == {"variables": ["TF_VAR_a"]}
 
 
@@ -69,3 +81,29 @@ def test_a_list_is_printed_until_the_units_environment_has_it():
 
 def test_a_plan_that_lacks_a_variable_names_the_list():
     assert "`github.secrets`" in plan_remedy(Failed(FailureCategory.START, True, "No value for required variable"))
+
+
+def test_a_withheld_secret_is_not_to_be_listed_again():
+    assert "update" not in plan_remedy(Failed(FailureCategory.CREDENTIALS, True, "No value for required variable"))
+
+
+@pytest.mark.parametrize("parameter", ["Region", "private-key"])
+def test_a_reusable_workflows_parameter_must_be_replaced(parameter):
+    text = printed({"on": {"workflow_call": {"secrets": {parameter: None}}}, **env(a=parameter)})
+    assert f"the caller passes as {parameter}" in text
+    with pytest.raises(NylError):
+        load_config(f"[github]\n{text}".encode())
+
+
+@pytest.mark.parametrize("environment", ["live", {"name": "live"}])
+def test_a_jobs_environment_may_have_the_secrets(environment):
+    text = warning({"jobs": {"x": {"environment": environment, **env(a="X")}}})
+    assert "job x, environment: live\n" in text
+    assert "Plans cannot read" in text
+    assert "Plans cannot read" not in warning({"jobs": {"x": env(a="X")}})
+
+
+def test_the_list_has_the_tokens_that_the_unit_requests():
+    job = {"env": dict.fromkeys(["CLOUDFLARE_API_TOKEN", "SLACK_TOKEN", "GITHUB_OWNER"], "${{ secrets.X }}")}
+    assert tomllib.loads(printed(job)) == {"secrets": ["CLOUDFLARE_API_TOKEN=X"]}
+    assert not printed(job, f"[github]\n{printed(job)}")
