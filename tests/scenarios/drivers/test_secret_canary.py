@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from tests.action.test_canary import written
+from tests.scenarios.action.test_canary import written
 from tests.scenarios.drivers.test_driver_packages import GROUP, install
 from tests.support import tools
 from tests.support.worlds.declarations import resource

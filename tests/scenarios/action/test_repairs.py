@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.action.test_deploy_operation import follow, summary
+from tests.scenarios.action.test_deploy_operation import follow, summary
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline

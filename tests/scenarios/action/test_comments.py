@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import Event, merge_group, pull_request, push, workflow_dispatch
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull

@@ -7,7 +7,7 @@ import zipfile
 
 import pytest
 
-from tests.action.test_deploy_operation import follow
+from tests.scenarios.action.test_deploy_operation import follow
 from tests.support.actions.hosting import Hosting
 from tests.support.actions.notifications import completed_run, notify
 from tests.support.manual import ROOT

@@ -12,7 +12,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.report.documents import report_document
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support import tools
 from tests.support.actions.events import schedule
 from tests.support.actions.steps import StepsRun

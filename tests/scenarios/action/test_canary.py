@@ -11,7 +11,7 @@ import pytest
 
 from nyl.core.canonical import digest_bytes, keyed_digest
 from nyl.project.scaffold.existing_workflows import secret_variables
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import push
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull

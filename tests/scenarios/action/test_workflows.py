@@ -17,7 +17,7 @@ from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
 from nyl.github.comments import marked_body
-from tests.action.conftest import Jobs, Runners, named
+from tests.scenarios.action.conftest import Jobs, Runners, named
 from tests.support.actions.events import Event, merge_group, pull_request, push, schedule, workflow_dispatch
 from tests.support.actions.steps import StepRun, StepsRun
 from tests.support.servers.github_bodies import Pull

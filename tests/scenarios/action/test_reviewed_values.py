@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.action.test_deploy_operation import deploy, summary
+from tests.scenarios.action.test_deploy_operation import deploy, summary
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host

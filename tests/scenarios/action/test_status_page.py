@@ -2,7 +2,7 @@
 
 import yaml
 
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import schedule
 from tests.support.manual import code_block
 from tests.support.worlds.world import World

@@ -11,7 +11,7 @@ from zipfile import ZipFile
 import pytest
 
 from nyl import __version__
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import push
 from tests.support.actions.runner import ACTION
 from tests.support.worlds.world import World

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import push, workflow_dispatch
 from tests.support.worlds.world import World
 

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import push
 from tests.support.worlds.world import World
 

@@ -9,7 +9,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from tests.action.conftest import Runners
+from tests.scenarios.action.conftest import Runners
 from tests.support.actions.events import merge_group, pull_request, push, schedule
 from tests.support.actions.steps import StepsRun
 from tests.support.worlds.world import World

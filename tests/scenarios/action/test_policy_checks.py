@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.action.conftest import Jobs, Runners, named
+from tests.scenarios.action.conftest import Jobs, Runners, named
 from tests.support.actions.events import merge_group, pull_request, push, workflow_dispatch
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull
