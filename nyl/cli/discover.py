@@ -83,7 +83,7 @@ def command(
 
 def _open_project(directory: Path) -> "Workspace":
     """Open the project that contains DIR or else the current directory, or a new one if the repository has none."""
-    from nyl.cli.shared.surroundings import surroundings
+    from nyl.core.system import surroundings
     from nyl.engine.prepare.workspace import Workspace, worktree_projects
     from nyl.git.repository import Repository
 

@@ -57,8 +57,8 @@ def command(
     from nyl.cli.shared.inert_output import inert_output
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import ToolOutput
-    from nyl.cli.shared.surroundings import surroundings
-    from nyl.cli.streams import print_utf8, write_err
+    from nyl.core.streams import print_utf8, write_err
+    from nyl.core.system import surroundings
     from nyl.engine.commands.exec import OPERATION, ExecRequest, exec_unit_tool
     from nyl.engine.run.transaction import StateOperation
 
@@ -97,7 +97,7 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
         # Up to 0.4.0, `nyl-operate` runs this command without the Action, and the tool loads the unit's configuration.
         if "NYL_ACTION_OPERATION" in workspace.environ:
             from nyl.cli.action.session import check_no_preview
-            from nyl.cli.shared.surroundings import surroundings
+            from nyl.core.system import surroundings
 
             check_no_preview((environment,), surroundings())
         return force_unlock(workspace, environment, unit, lock_id)

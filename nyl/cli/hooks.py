@@ -8,8 +8,8 @@ import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.options import output_option
-from nyl.cli.shared.surroundings import surroundings
 from nyl.core.exits import Exit
+from nyl.core.system import surroundings
 from nyl.git.repository import Repository
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ def _standard_input() -> bytes:
 
 def _fallback_refs() -> "tuple[PushedRef, ...]":
     """Return HEAD if a hook manager or an earlier command may have consumed Git's list of refs."""
-    from nyl.cli.streams import write_err
+    from nyl.core.streams import write_err
     from nyl.engine.commands.pre_push import Push, check_push_from
     from nyl.git.client_hooks.installation import receives_pushed_refs
     from nyl.git.refs import PushedRef

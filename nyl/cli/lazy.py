@@ -50,7 +50,7 @@ def _enable_trace(ctx: click.Context, _option: click.Parameter, verbose: bool) -
     is_requested = verbose or environ.get("RUNNER_DEBUG") == "1"
     if not is_requested or ctx.resilient_parsing:
         return
-    from nyl.cli.streams import write_err
+    from nyl.core.streams import write_err
     from nyl.core.tracing import disable_trace, enable_trace, hide_credentials
     from nyl.report.terminal import one_line
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
+    from nyl.report.documents import Target
 
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
 
@@ -75,7 +75,7 @@ def _command(words: list[str]) -> int:
 def _prepare() -> None:
     import gc
 
-    from nyl.cli.streams import prepare_streams
+    from nyl.core.streams import prepare_streams
 
     # Thousands of documents stay alive until exit. Scanning them repeatedly for cycles costs more than
     # processing them.
@@ -84,7 +84,7 @@ def _prepare() -> None:
 
 
 def _flush() -> None:
-    from nyl.cli.streams import write_out
+    from nyl.core.streams import write_out
 
     write_out("")
 
@@ -92,7 +92,7 @@ def _flush() -> None:
 def _prepare_exit() -> None:
     import gc
 
-    from nyl.cli.streams import write_err
+    from nyl.core.streams import write_err
 
     # Skip the interpreter's final garbage collection; the OS is about to reclaim the memory.
     gc.freeze()

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from nyl.cli.shared.surroundings import Surroundings, surroundings
-from nyl.cli.streams import write_err
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.exits import Exit, worst
+from nyl.core.streams import write_err
 from nyl.core.structs import replace
+from nyl.core.system import Surroundings, surroundings
 from nyl.engine.commands.pre_push import CheckedProject, Push, check_push_from
 from nyl.engine.prepare.state_refs import ALLOW_STATE_PUSH_VARIABLE
 from nyl.git.refs import PushedRef

@@ -12,7 +12,7 @@ def command(kind: str | None) -> int:
 
     Without KIND, prints a combined schema for all resources.
     """
-    from nyl.cli.streams import kept_stdout, write_out
+    from nyl.core.streams import kept_stdout, write_out
     from nyl.engine.model.results import ReportKind
     from nyl.project.parsing.values import schema_of
     from nyl.report.documents import json_text

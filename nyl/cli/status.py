@@ -19,9 +19,9 @@ from nyl.cli.shared.options import (
 from nyl.core.structs import replace
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
     from nyl.engine.model.requests import Selection
+    from nyl.report.documents import Target
 
 
 @click.command("status", epilog=examples("nyl status", "nyl status -e dev", "nyl status --report html:status.html"))
@@ -47,10 +47,11 @@ def command(
     if revision is not None and len(selected.names) != 1:
         raise click.UsageError("--revision takes exactly one environment, named with -e.")
     from nyl.cli.shared.invocation import View, run_operation
-    from nyl.cli.shared.output import Form, TargetForm
+    from nyl.cli.shared.output import Form
     from nyl.engine.commands.status import status
     from nyl.engine.model.requests import StatusRequest
     from nyl.engine.model.results import ReportKind
+    from nyl.report.documents import TargetForm
     from nyl.report.text import overview_text, report_text
 
     view = View(Form(output), targets, as_text=overview_text if selected.is_empty else report_text)

@@ -9,9 +9,9 @@ from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, report_option, selection_options, single_option
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
     from nyl.engine.model.requests import Selection
+    from nyl.report.documents import Target
 
 
 @click.command("validate", epilog=examples("nyl validate", "nyl validate --at HEAD"))

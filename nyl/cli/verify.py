@@ -44,7 +44,7 @@ def command(
 
     Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift or a failed attestation.
     """
-    from nyl.cli.shared.github_run import on_trusted_checkout
+    from nyl.action.github_run import on_trusted_checkout
     from nyl.cli.shared.invocation import run_operation
     from nyl.cli.signals import cancelling_signals
     from nyl.core.process.cancellation import CancellationToken

@@ -1,4 +1,4 @@
-"""Manage files and memory: atomic replacement, file locks, garbage collection and a spool for large texts.
+"""Access the operating system: the process context, atomic writes, file locks and memory.
 
 A lock excludes other processes and threads. The kernel releases it when its holder exits.
 """
@@ -9,17 +9,29 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 
 from msgspec import Struct
 
+from nyl.core.clock import Clock, SystemClock
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+
 _POLL_SECONDS = 0.02
 
 MEMORY_LIMIT = 4 * 1024 * 1024
 """The total size in bytes of the texts that a spool leaves in memory."""
+
+
+class Surroundings(Struct, frozen=True):
+    """The process context."""
+
+    environ: Mapping[str, str]
+    cwd: Path
+    clock: Clock
 
 
 class SpooledText(Struct, frozen=True):
@@ -34,6 +46,24 @@ class SpooledText(Struct, frozen=True):
 
     def __len__(self) -> int:
         return self.size
+
+
+def surroundings() -> Surroundings:
+    """Return the process context. Raises NYL-PROJECT-MISSING if the working directory was deleted."""
+    try:
+        cwd = Path.cwd()
+    except OSError as error:
+        raise NylError(
+            Code.PROJECT_MISSING,
+            f"The working directory does not exist any more or cannot be read: {error.strerror}.",
+            "change to the project directory",
+        ) from error
+    return Surroundings(environment_variables(), cwd, SystemClock())
+
+
+def environment_variables() -> Mapping[str, str]:
+    """Return a copy of the process's environment variables."""
+    return dict(os.environ)  # noqa: TID251
 
 
 def write_atomically(path: Path, content: bytes | Iterable[bytes]) -> None:

@@ -102,7 +102,8 @@ def test_version_and_help_import_nothing_heavy(tmp_path: Path) -> None:
             "nyl.cli.root",
             "nyl.cli.lazy",
             "nyl.cli.signals",
-            "nyl.cli.streams",
+            "nyl.core",
+            "nyl.core.streams",
         }
         heavy = {"git", "github", "yaml", "jinja2", "jsonschema", "rich", "requests", "sqlite3", "asyncio"}
         assert not imported & heavy

@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from nyl.cli.shared.output import Form, Target, emit
+from nyl.cli.shared.output import Form, emit
 from nyl.core.sentences import Sentence
 from nyl.engine.model.results import Finding, Report, ReportKind, Result
+from nyl.report.documents import Target
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.comment import markdown_text
 from nyl.report.operations import initialization_text, publication_text

@@ -6,13 +6,12 @@ stages, so `search-production` does not start. The alert therefore offers `nyl-r
 
 from collections.abc import Iterable
 
+from nyl.action.github_run import markdown_context, open_workspace
 from nyl.cli.action.inputs import ActionInputs
 from nyl.cli.action.pipeline_rules import bypass_of, pipeline_reads
-from nyl.cli.action.session import open_workspace
 from nyl.cli.action.stages import environment_producers, other_later_pipelines
-from nyl.cli.shared.output import markdown_context
-from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.diagnostics import NylError
+from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
 from nyl.engine.rules.stages import environment_pipelines
 from nyl.github.context import ActionsContext

@@ -2,14 +2,15 @@
 
 from pathlib import PurePosixPath
 
+from nyl.action.github_run import open_workspace
 from nyl.cli.action.inputs import ActionInputs
-from nyl.cli.action.session import api_client, open_workspace
+from nyl.cli.action.session import api_client
 from nyl.cli.shared.output import diagnose
-from nyl.cli.shared.surroundings import Surroundings
-from nyl.cli.streams import write_out
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError, Severity
 from nyl.core.exits import Exit
+from nyl.core.streams import write_out
+from nyl.core.system import Surroundings
 from nyl.engine.model.results import AttestationStatus
 from nyl.github.actions import workflow_command
 from nyl.github.comment_targets import checked_repository

@@ -8,13 +8,11 @@ from pathlib import Path
 
 from msgspec import convert, to_builtins
 
+from nyl.action.github_run import is_repeated, markdown_context, open_workspace
 from nyl.cli.action import operations, revisions
 from nyl.cli.action import rollback_rules as rules
 from nyl.cli.action.inputs import ActionInputs, ReportFiles, reading_plan_file
-from nyl.cli.action.session import open_workspace
-from nyl.cli.shared.github_run import is_repeated
-from nyl.cli.shared.output import markdown_context
-from nyl.cli.shared.surroundings import Surroundings
+from nyl.core.system import Surroundings
 from nyl.engine.commands.rollback import check_unmoved, find_rollback
 from nyl.engine.model.requests import PromotionChoice
 from nyl.engine.prepare.facts import read_facts

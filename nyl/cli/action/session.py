@@ -1,26 +1,15 @@
-"""Open the project and GitHub's API for the work that a step does before and after its command."""
+"""Connect a step to GitHub's API, and keep its credentials from previews."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import TYPE_CHECKING
 
-from nyl.cli.shared.surroundings import Surroundings
-from nyl.cli.streams import write_out
+from nyl.action.github_run import open_workspace
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.streams import write_out
+from nyl.core.system import Surroundings
 from nyl.core.text import is_name
 from nyl.github.client import Access, GitHub, required_token
 from nyl.github.context import ActionsContext
-
-if TYPE_CHECKING:
-    from nyl.engine.prepare.workspace import Workspace
-
-
-def open_workspace(process: Surroundings) -> "Workspace":
-    """Open the current directory's project without progress output."""
-    from nyl.engine.prepare.workspace import Workspace
-
-    return Workspace.open(Path.cwd(), process.environ, process.clock, lambda event: None)
 
 
 def check_no_preview(environments: Sequence[str], process: Surroundings) -> None:

@@ -10,8 +10,8 @@ from nyl.cli.shared.options import SectionedCommand, output_option, report_optio
 from nyl.cli.shared.tree_options import TreeChoice, tree_options
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
+    from nyl.report.documents import Target
 
 
 @click.command(
@@ -48,9 +48,10 @@ def command(
     if source_ref is not None and against != "source":
         raise click.UsageError("--source-ref requires --against source.")
     from nyl.cli.shared.invocation import View, run_leased
-    from nyl.cli.shared.output import Form, TargetForm
+    from nyl.cli.shared.output import Form
     from nyl.engine.trees.commands import DIFF, diff_tree
     from nyl.engine.trees.requests import Against, DiffTreeRequest
+    from nyl.report.documents import TargetForm
     from nyl.report.trees import difference_text, statistics_text
 
     redacts = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)

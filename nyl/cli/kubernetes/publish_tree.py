@@ -10,9 +10,9 @@ from nyl.cli.shared.options import author_option, output_option, report_option
 from nyl.cli.shared.tree_options import force_option, no_cache_option, refresh_option, target_option
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
     from nyl.git.config import Identity
+    from nyl.report.documents import Target
 
 
 @click.command("publish-tree", epilog=examples("nyl publish-tree --target staging"))

@@ -11,8 +11,8 @@ from nyl.cli.shared.options import SectionedCommand, output_option, report_optio
 from nyl.cli.shared.tree_options import TreeChoice, force_option, tree_options
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
+    from nyl.report.documents import Target
 
 
 @click.command(

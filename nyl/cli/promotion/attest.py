@@ -20,9 +20,9 @@ from nyl.cli.shared.options import (
 from nyl.cli.shared.run_options import approver_options
 
 if TYPE_CHECKING:
-    from nyl.cli.shared.output import Target
     from nyl.core.exits import Exit
     from nyl.git.config import Identity
+    from nyl.report.documents import Target
 
 
 @click.command(
@@ -78,7 +78,7 @@ def command(
     A pass counts until the unit, or any of the environment's units, runs again. A fail blocks promotions until that
     name passes. Exits 0 for both.
     """
-    from nyl.cli.shared.github_run import on_trusted_checkout, reviewer_lookup
+    from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
     from nyl.cli.shared.invocation import View, run_leased
     from nyl.cli.shared.output import Form
     from nyl.engine.model.requests import ApprovalChoice

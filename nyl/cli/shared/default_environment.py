@@ -8,11 +8,11 @@ def only_environment(options: str = "-e ENV", *, check_checkout: bool = False) -
 
     With `check_checkout`, reject an untrusted GitHub Actions checkout before loading the project.
     """
-    from nyl.cli.shared.github_run import require_trusted_checkout
-    from nyl.cli.shared.surroundings import surroundings
-    from nyl.cli.streams import kept_stdout
+    from nyl.action.github_run import require_trusted_checkout
     from nyl.core.codes import Code
     from nyl.core.diagnostics import NylError
+    from nyl.core.streams import kept_stdout
+    from nyl.core.system import surroundings
     from nyl.core.text import enumerated
     from nyl.engine.prepare.workspace import Workspace
 

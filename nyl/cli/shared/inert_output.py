@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
 from nyl.cli.shared.runner_masks import forwarding_masks
-from nyl.cli.streams import write_err, write_out
+from nyl.core.streams import write_err, write_out
 from nyl.github.actions import new_token, resume_commands, stop_commands
 
 

@@ -9,32 +9,24 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec import Struct
 
+from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
 from nyl.cli.lazy import is_verbose
-from nyl.cli.shared.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
 from nyl.cli.shared.options import works_locally
-from nyl.cli.shared.output import (
-    Form,
-    Target,
-    check_targets,
-    diagnose,
-    emit,
-    local_diagnostics,
-    local_report,
-)
-from nyl.cli.shared.surroundings import Surroundings, surroundings
+from nyl.cli.shared.output import Form, check_targets, diagnose, emit, local_diagnostics, local_report
 from nyl.cli.signals import cancelling_signals
-from nyl.cli.streams import kept_stdout, stdout_is_a_terminal, write_err, write_out
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
+from nyl.core.streams import kept_stdout, stdout_is_a_terminal, write_err, write_out
 from nyl.core.structs import replace
+from nyl.core.system import Surroundings, surroundings
 from nyl.core.tracing import hide_values
 from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
 from nyl.engine.model.results import PRUNE, EnvironmentReport, Facts, Report, ReportKind
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.approvals import ApproverLookup
-from nyl.report.documents import json_text, report_document
+from nyl.report.documents import Target, json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output

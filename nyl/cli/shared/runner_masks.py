@@ -4,8 +4,8 @@ import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from nyl.cli.streams import write_err
 from nyl.core.mask_commands import requested_masks
+from nyl.core.streams import write_err
 
 
 @contextmanager

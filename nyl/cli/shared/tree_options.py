@@ -12,10 +12,10 @@ from nyl.cli.shared.options import single_option, target_names, with_options
 
 if TYPE_CHECKING:
     from nyl.cli.shared.invocation import View
-    from nyl.cli.shared.output import Target
     from nyl.engine.model.results import Report
     from nyl.engine.trees.requests import ReleaseRequest
     from nyl.kubernetes.declared.session import RenderOptions
+    from nyl.report.documents import Target
 
 _Result = TypeVar("_Result")
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -132,7 +132,7 @@ def text_view(output: str, targets: "Sequence[Target]") -> "View":
     """Return a view that prints `details.text`, escaping control characters on a terminal only."""
     from nyl.cli.shared.invocation import View
     from nyl.cli.shared.output import Form
-    from nyl.cli.streams import print_utf8, stdout_is_a_terminal
+    from nyl.core.streams import print_utf8, stdout_is_a_terminal
     from nyl.report.terminal import lines
 
     def text(report: "Report") -> str:

@@ -6,8 +6,8 @@ import pytest
 
 from nyl.cli.action.bypasses import bypass_advice
 from nyl.cli.action.inputs import ActionInputs, Operation
-from nyl.cli.shared.surroundings import surroundings
 from nyl.core.structs import replace
+from nyl.core.system import surroundings
 from tests.support.worlds.teams import declare_teams
 from tests.support.worlds.world import World
 

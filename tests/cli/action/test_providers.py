@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from nyl.cli.action.providers import cached_providers
-from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
+from nyl.core.system import Surroundings
 from nyl.units.terraform.checksums import package_checksum
 from tests.support.tools import tofu
 from tests.support.worlds.world import World

@@ -2,9 +2,9 @@ import pytest
 
 from nyl.cli.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
 from nyl.cli.action.publishing import StepResult, publish, step_exit, step_result, wants_comment
-from nyl.cli.shared.surroundings import surroundings
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.core.system import surroundings
 from tests.github.events import context, pull_request
 
 AUTO, ALWAYS, NEVER, CHANGES = CommentMode

@@ -5,10 +5,10 @@ from contextlib import chdir
 import pytest
 
 from nyl.cli.action.revisions import checked_commit
-from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.system import Surroundings
 from tests.support.worlds.world import World
 
 

@@ -7,9 +7,9 @@ import pytest
 from nyl.cli.action.inputs import ActionInputs, Operation, ReportFiles
 from nyl.cli.action.publishing import publish
 from nyl.cli.action.waiting_repairs import tolerated_repairs
-from nyl.cli.shared.surroundings import surroundings
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
+from nyl.core.system import surroundings
 from nyl.engine.model.results import Report, ReportKind
 from nyl.report.documents import json_text, report_document
 from nyl.state.model.documents import Observation, ObservationType

@@ -3,12 +3,13 @@ from pathlib import Path
 
 import pytest
 
-from nyl.cli.shared.output import Form, Target, TargetForm, check_targets, comment_in, emit, local_fix, summary_in
+from nyl.cli.shared.output import Form, check_targets, comment_in, emit, local_fix, summary_in
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.exits import Exit
 from nyl.core.sentences import Clauses, Sentence, command
 from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
+from nyl.report.documents import Target, TargetForm
 from tests.report.builders import reconciled, section, unit, warning
 from tests.report.markdown.reports import six_hundred
 

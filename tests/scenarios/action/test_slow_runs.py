@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 
 from nyl.cli.action.stages import wait_for_runs
-from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
+from nyl.core.system import Surroundings
 from tests.support.actions.events import pull_request, push
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host

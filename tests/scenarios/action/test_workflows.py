@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from nyl.cli.action.stages import wait_for_runs
-from nyl.cli.shared.surroundings import Surroundings
 from nyl.core.clock import SystemClock
 from nyl.core.diagnostics import NylError
+from nyl.core.system import Surroundings
 from nyl.github.comments import marked_body
 from tests.scenarios.action.conftest import Jobs, Runners, named
 from tests.support.actions.events import Event, merge_group, pull_request, push, schedule, workflow_dispatch

@@ -210,7 +210,7 @@ def _replace_clock(later: float, outage: RemoteOutage | None, *, hurries: bool) 
     """Advances the clock, so that a lease expires or a pause ends without waiting."""
     if not (later or hurries):
         return
-    from nyl.cli.shared import surroundings
+    from nyl.core import surroundings
     from nyl.core.clock import Instant, SystemClock
 
     class AheadClock(SystemClock):

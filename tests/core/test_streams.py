@@ -1,6 +1,6 @@
 import pytest
 
-from nyl.cli.streams import kept_stdout, write_out
+from nyl.core.streams import kept_stdout, write_out
 
 
 def test_nested_captures_write_to_the_same_stdout(capsys: pytest.CaptureFixture[str]) -> None:
