@@ -96,7 +96,7 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     def unlock(workspace: "Workspace") -> "Report":
         # Up to 0.4.0, `nyl-operate` runs this command without the Action, and the tool loads the unit's configuration.
         if "NYL_ACTION_OPERATION" in workspace.environ:
-            from nyl.cli.action.session import check_no_preview
+            from nyl.action.session import check_no_preview
             from nyl.core.system import surroundings
 
             check_no_preview((environment,), surroundings())

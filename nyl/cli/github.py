@@ -28,7 +28,7 @@ def check_command(repository: str | None, server_url: str | None, output: str) -
     Requires GITHUB_TOKEN or GH_TOKEN, and changes nothing. Exits 2 if a setting must be changed, or 1 if one could not
     be read.
     """
-    from nyl.cli.action.repository_check import OPERATION, check_repository, check_text
+    from nyl.action.setup.repository_check import OPERATION, check_repository, check_text
     from nyl.cli.shared.invocation import View, run_operation
     from nyl.cli.shared.output import Form
     from nyl.engine.model.results import ReportKind

@@ -74,7 +74,7 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     The setup action is yours, and is written only if it is missing. A project that uses the action without
     nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """
-    from nyl.cli.action.workflows import OPERATION, update_github, update_text
+    from nyl.action.setup.workflows import OPERATION, update_github, update_text
     from nyl.cli.shared.invocation import View, run_operation
     from nyl.cli.shared.output import Form
     from nyl.engine.model.results import ReportKind

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from nyl.cli.action.stage_rules import production_environments
+from nyl.action.stages.stage_rules import production_environments
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_templates import Usage, render_workflows
 from tests.support.process.processes import Invocation

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from nyl.cli.action.workflows import project_usage
+from nyl.action.setup.workflows import project_usage
 from nyl.core.clock import SystemClock
 from nyl.engine.prepare.workspace import Workspace
 from nyl.project.scaffold import workflow_updates

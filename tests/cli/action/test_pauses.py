@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from nyl.action.inputs import ActionInputs, OnPause, Operation
 from nyl.cli.action import pauses
-from nyl.cli.action.inputs import ActionInputs, OnPause, Operation
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 import pytest
 
-from nyl.cli.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
+from nyl.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
 from nyl.cli.action.publishing import StepResult, publish, step_exit, step_result, wants_comment
 from nyl.core.exits import Exit
 from nyl.core.structs import replace

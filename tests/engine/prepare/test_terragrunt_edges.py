@@ -2,8 +2,8 @@
 
 import pytest
 
-from nyl.cli.action.stages import environment_producers
-from nyl.cli.action.workflows import project_usage
+from nyl.action.setup.workflows import project_usage
+from nyl.action.stages.stage_facts import environment_producers
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.commands.get import unit_graph

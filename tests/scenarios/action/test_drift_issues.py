@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from nyl.action.inputs import action_inputs
 from nyl.cli.action.drift import drift_findings
-from nyl.cli.action.inputs import action_inputs
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit

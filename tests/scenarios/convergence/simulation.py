@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import singledispatchmethod
 from pathlib import Path
 
-from nyl.cli.action.job_rules import EarlyPlan, Jobs, jobs_after
+from nyl.action.stages.job_rules import EarlyPlan, Jobs, jobs_after
 from nyl.core.exits import Exit
 from nyl.report.documents import written_report
 from tests.scenarios.convergence import steps

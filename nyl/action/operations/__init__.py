@@ -1,0 +1,1 @@
+"""Derive the commands of the `nyl-operate` workflow."""

@@ -1,0 +1,1 @@
+"""Choose the pipelines that a run includes."""

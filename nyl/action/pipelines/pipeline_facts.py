@@ -1,0 +1,155 @@
+"""Read the facts for the `pipeline_rules`: what a commit changes, and how far each pipeline has deployed.
+
+An error never leaves a pipeline out. It is logged here, and the pipeline's own plan reports it if it persists.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+
+from nyl.action.github_run import checked_out_proposal
+from nyl.action.pipelines.pipeline_rules import PipelineProgress, Stall, StallCause, stall_cause
+from nyl.core.codes import Code
+from nyl.core.diagnostics import NylError
+from nyl.core.streams import write_out
+from nyl.core.structs import replace
+from nyl.core.text import enumerated
+from nyl.engine.discovery.unplanned_roots import ChangedFiles, unplanned_root_warnings
+from nyl.engine.model.requests import PlanRequest, Selection, SourceChoice
+from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
+from nyl.engine.planning.affected_units import changes_setup
+from nyl.engine.planning.planner import Planner
+from nyl.engine.planning.promoted_changes import UnitChanges
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.policies import PolicySet
+from nyl.engine.prepare.workspace import Workspace
+from nyl.github.deployments import JobStatus
+from nyl.project.loading.discovery import Project
+from nyl.project.resources import Environment
+from nyl.report.documents import report_document, written_report
+from nyl.report.terminal import one_line
+from nyl.state.model.lease import assess_lease
+
+LastJob = Callable[[str], JobStatus | None]
+"""Returns the status of an environment's newest job on GitHub, unless it succeeded. Raises NylError."""
+
+_JOB_STALLS = {
+    JobStatus.WAITING: StallCause.IN_REVIEW,
+    JobStatus.RUNNING: StallCause.DEPLOYING,
+    JobStatus.FAILED: StallCause.STOPPED,
+}
+
+
+def changed_environments(workspace: Workspace, base: str | None) -> set[str]:
+    """Return the environments that HEAD may have changed since commit `base`."""
+    names = set(workspace.worktree.environments)
+    if base is None:
+        write_out("Every pipeline is affected, because there is no commit to compare with.\n")
+        return names
+    if reason := _reason_to_affect_all(workspace, base):
+        write_out(f"Every pipeline is affected, because {reason}.\n")
+        return names
+    invocation = Invocation.unrendered(workspace)
+    with closing(invocation.sources):
+        changes = UnitChanges(invocation, base, str(workspace.head))
+        changed = {name for name in sorted(names) if _may_differ(workspace, changes, name, base)}
+    # Only a plan's comment warns that the merge deploys nothing.
+    if not changed and checked_out_proposal(workspace) and _changes_unplanned_root(workspace, base):
+        write_out("Every pipeline is affected, because a changed Terraform root belongs to none.\n")
+        return names
+    return changed
+
+
+def read_progress(workspace: Workspace, names: Sequence[str], last_job: LastJob) -> PipelineProgress:
+    """Read the progress of one pipeline's environments. This runs fingerprints, but no driver's plan."""
+    if not names:
+        return PipelineProgress(is_up_to_date=True)
+    request = PlanRequest(Selection(names=tuple(names)), source=SourceChoice(proposal=checked_out_proposal(workspace)))
+    try:
+        planner = replace(Planner.open(workspace, request), runs_drivers=False)
+        with closing(planner.invocation.sources):
+            sections = planner.sections()
+        behind = [section.environment for section in sections if not _is_up_to_date(workspace.worktree, section)]
+        for section in sections:
+            if cause := _recorded_stall(planner.invocation, section, is_behind=section.environment in behind):
+                return PipelineProgress(stall=Stall(section.environment, cause))
+        # The state records neither reviews nor awaited approvals. A job's status outlives its cause, as after a revert.
+        for name in behind:
+            if status := last_job(name):
+                return PipelineProgress(stall=Stall(name, _JOB_STALLS[status]))
+    except NylError as error:
+        _log_doubt(f"Assuming that {enumerated(names)} can be deployed", error)
+        return PipelineProgress()
+    return PipelineProgress(is_up_to_date=not behind)
+
+
+def _is_up_to_date(project: Project, section: EnvironmentReport) -> bool:
+    """Decide like the output `up-to-date`, but ignore the work that would include the pipeline in every team's merge.
+
+    A waiting drift repair is for the pipeline's own team to start. The source of a promotion records every commit that
+    it reconciles, but needs none that changes only other pipelines.
+    """
+    if any(path.from_environment == section.environment for path in project.promotion_paths.values()):
+        section = replace(section, state_changes=False)
+    # The hints only repeat that a unit waits, which the remaining units' actions show too.
+    rest = replace(section.without_waiting_repairs(), exit_hints=())
+    return written_report(report_document(Report(ReportKind.PLAN, (rest,)))).up_to_date
+
+
+def _recorded_stall(invocation: Invocation, section: EnvironmentReport, *, is_behind: bool) -> StallCause | None:
+    workspace = invocation.workspace
+    try:
+        _, snapshot = invocation.states.read(workspace.worktree.environments[section.environment])
+    except NylError as error:
+        if error.diagnostic.code is Code.STATE_MISSING:
+            return StallCause.NO_STATE
+        raise
+    lease = assess_lease(snapshot.lease, snapshot.runs, workspace.clock.now())
+    is_superseded = any(each.code is Code.SOURCE_SUPERSEDED for each in section.diagnostics)
+    return stall_cause(snapshot, lease, is_behind=is_behind, is_superseded=is_superseded)
+
+
+def _reason_to_affect_all(workspace: Workspace, base: str) -> str | None:
+    if changes_setup(workspace, base):
+        return "nyl.toml, the workflows or the setup action may have changed"
+    try:
+        if workspace.project_at(base).environments.keys() - workspace.worktree.environments.keys():
+            return "an environment was removed"
+        if PolicySet(workspace, str(workspace.head), base_branch=None, newer=base).changes:
+            return "a Policy changed"
+    except NylError:
+        return f"the project at commit {base[:12]} is invalid"
+    return None
+
+
+def _changes_unplanned_root(workspace: Workspace, base: str) -> bool:
+    changes = ChangedFiles(workspace, base, str(workspace.head))
+    try:
+        return any(unplanned_root_warnings(changes, planned=workspace.worktree.environments))
+    except NylError:
+        return True
+
+
+def _may_differ(workspace: Workspace, changes: UnitChanges, name: str, base: str) -> bool:
+    before = workspace.project_at(base).environments.get(name)
+    after = workspace.worktree.environments[name]
+    if before is None or _settings_differ(before, after):
+        write_out(f"Environment {name} changed.\n")
+        return True
+    try:
+        units = changes.reached(name, running=())
+    except NylError as error:
+        _log_doubt(f"Assuming that {name} changed", error)
+        return True
+    if units:
+        write_out(f"Affected units in {name}: {enumerated(sorted(units))}.\n")
+    return bool(units)
+
+
+def _settings_differ(before: Environment, after: Environment) -> bool:
+    """Ignore the data for templates, such as `values`. It matters only if it changes a unit."""
+    rest = replace(before, location=after.location, values=after.values, document=after.document)
+    return rest != after or before.attestations != after.attestations
+
+
+def _log_doubt(assumption: str, error: NylError) -> None:
+    write_out(f"{assumption}: {one_line(error.diagnostic.message)}\n")

@@ -1,0 +1,1 @@
+"""Choose a step's outcome and compose its comment."""

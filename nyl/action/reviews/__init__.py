@@ -1,0 +1,1 @@
+"""Find the merged pull requests and the plans that they showed."""

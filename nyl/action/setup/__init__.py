@@ -1,0 +1,1 @@
+"""Check a repository's settings and its generated workflows."""

@@ -1,0 +1,1 @@
+"""Order a deployment's stages and choose their jobs."""

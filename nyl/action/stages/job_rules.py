@@ -1,0 +1,122 @@
+"""Decide which jobs a deployment starts for each environment.
+
+An environment's plan job runs right before its gate. A plan made before the first stage replaces that job if it is
+complete, and if the earlier stages cannot change it. `nyl.cli.action.early_plans` reads the facts for these rules.
+
+Environments with the same units are copies of each other, which interact only through references and outside inputs. A
+unit that only an earlier environment has, such as a shared network, can affect the later ones in undeclared ways.
+
+A data source changes a unit's plan, but cannot make the unit run. It therefore defers only an environment with work.
+
+An older run that holds no lease yet, such as one that waits for a review, needs no rule here. When its job starts, it
+compares its work with the branch's tip, and is superseded if the newer commit undoes that work.
+"""
+
+from collections.abc import Callable, Mapping, Sequence, Set
+from enum import Enum, auto
+from functools import partial
+
+from msgspec import Struct
+
+from nyl.action.stages.stage_rules import earlier_environments
+from nyl.core.exits import Exit
+from nyl.core.text import enumerated
+
+
+class Jobs(Enum):
+    """The jobs that an environment needs in its stage."""
+
+    NONE = auto()
+    APPLY = auto()
+    PLAN_AND_APPLY = auto()
+
+
+class WorkflowFacts(Struct, frozen=True):
+    """The facts about a workflow run that are read before any environment is planned."""
+
+    stages: Sequence[Sequence[str]]
+    producers: Mapping[str, Set[str]]
+    available: Set[str]
+    """The environments whose state is readable and whose lease is free.
+
+    A run records its results when it ends, so a lease that is free after a plan says nothing about that plan.
+    """
+    with_own_source: Set[str] = frozenset()
+    """The environments that set `source`. That commit may have other producers than the checkout declares."""
+
+
+class Units(Struct, frozen=True):
+    """An environment's units at its source commit."""
+
+    declared: Set[str] = frozenset()
+    removed: Set[str] = frozenset()
+    """The units that only its state still has."""
+    with_outside_inputs: Set[str] = frozenset()
+    """The units that can run because of an input that is not in the commit, such as a fingerprint."""
+    reading_outside_data: Set[str] = frozenset()
+    """The units whose plan reads something that is not in the commit, such as a data source."""
+
+
+class EarlyPlan(Struct, frozen=True):
+    """The outcome of a plan before the first stage."""
+
+    exit: Exit
+    is_up_to_date: bool = False
+    has_unplanned_units: bool = False
+    is_superseded: bool = False
+    fits_summary: bool = True
+    """Whether the job summary, which all environments share, has room to show the whole plan to its reviewer."""
+
+
+def reason_to_plan_later(
+    name: str,
+    deployment: WorkflowFacts,
+    decided: Mapping[str, Jobs],
+    units_of: Callable[[str], Units | None],
+    has_work: Callable[[str], bool],
+) -> str | None:
+    """Return why a plan made now could be outdated when the environment's stage starts, or None.
+
+    An environment that is not in `decided` is planned by another job, so it may have work. `units_of` returns None for
+    an environment that cannot be read. It and `has_work` are called only if an earlier environment may have work.
+    """
+    earlier = earlier_environments(name, deployment.stages)
+    # A run in an earlier stage is on its way here.
+    if busy := [each for each in (*earlier, name) if each not in deployment.available]:
+        return f"{enumerated(busy)} has a run in progress or no readable state"
+    working = [each for each in earlier if decided.get(each) is not Jobs.NONE]
+    producers = earlier if name in deployment.with_own_source else deployment.producers[name]
+    if awaited := [each for each in working if each in producers]:
+        return f"{enumerated(awaited)} may change first"
+    for each in working:
+        if influence := _undeclared_influence(units_of(each), units_of(name), partial(has_work, name)):
+            return f"{each} may change first, and {influence}"
+    return None
+
+
+def _undeclared_influence(earlier: Units | None, later: Units | None, has_work: Callable[[], bool]) -> str | None:
+    """Return how an environment's work could change the plan of a later one that has no reference to it."""
+    if earlier is None or later is None:
+        return "their units cannot be compared"
+    if later.with_outside_inputs or (later.reading_outside_data and has_work()):
+        affected = {*later.with_outside_inputs, *later.reading_outside_data}
+        return f"the commit does not contain all inputs of {enumerated(sorted(affected))}"
+    if others := {*(earlier.declared - later.declared), *(earlier.removed - later.removed)}:
+        return f"only that environment deploys or removes {enumerated(sorted(others))}"
+    return None
+
+
+def jobs_after(plan: EarlyPlan) -> Jobs:
+    """Return the jobs that remain after a plan for which `reason_to_plan_later` found no reason.
+
+    An environment with a held or blocked unit is not up to date. Its apply job fails, which stops the later stages.
+    """
+    has_failed = plan.exit not in (Exit.OK, Exit.WAITING)
+    if has_failed or plan.has_unplanned_units or plan.is_superseded or not plan.fits_summary:
+        return Jobs.PLAN_AND_APPLY
+    return Jobs.NONE if plan.is_up_to_date else Jobs.APPLY
+
+
+def remaining_stages(stages: Sequence[Sequence[str]], decided: Mapping[str, Jobs]) -> list[list[str]]:
+    """Return the stages without the environments that need no job."""
+    return [left for stage in stages if (left := [name for name in stage if decided.get(name) is not Jobs.NONE])]
