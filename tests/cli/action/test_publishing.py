@@ -1,7 +1,9 @@
 import pytest
 
 from nyl.action.inputs import ActionInputs, CommentMode, Operation, ReportFiles
-from nyl.cli.action.publishing import StepResult, publish, step_exit, step_result, wants_comment
+from nyl.action.results.outcomes import StepResult, step_exit, step_result
+from nyl.cli.action.posting import wants_comment
+from nyl.cli.action.publishing import publish
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.core.system import surroundings

@@ -1,0 +1,188 @@
+"""Choose a step's outcome: whether it passes, waits, fails or is superseded."""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from nyl.action.inputs import (
+    ActionInputs,
+    Operation,
+)
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.exits import Exit
+from nyl.core.streams import write_out
+from nyl.core.structs import replace
+from nyl.core.system import Surroundings
+from nyl.core.text import enumerated
+from nyl.github.actions import workflow_command
+from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
+from nyl.report.documents import WrittenReport
+from nyl.report.markdown.escape import clipped, code, prose
+
+_LONGEST_NOTE = 1_000
+
+
+class StepResult(StrEnum):
+    """The output `result`."""
+
+    CLEAN = "clean"
+    CHANGES = "changes"
+    WAITING = "waiting"
+    FAILED = "failed"
+    UNCERTAIN = "uncertain"
+    ERROR = "error"
+
+
+class Comparison(Struct, frozen=True):
+    """A Markdown note for the top of the plan. `requests` has a separate one for each pull request, by number."""
+
+    markdown: str
+    differs: bool = False
+    requests: "Mapping[int, Comparison]" = {}
+
+
+class StepReport(Struct, frozen=True):
+    """A step's outcome, with its comment and its job summary."""
+
+    exit: Exit
+    report: WrittenReport
+    markdown: str
+    summary: str
+    stages: list[list[str]] | None = None
+    comments: bool = True
+    merge_environments: list[str] | None = None
+    superseded: bool = False
+    comparison: Comparison | None = None
+
+
+_RESULTS = {
+    Exit.OK: StepResult.CLEAN,
+    Exit.ERROR: StepResult.ERROR,
+    Exit.WAITING: StepResult.WAITING,
+    Exit.FAILED: StepResult.FAILED,
+    Exit.UNCERTAIN: StepResult.UNCERTAIN,
+}
+
+
+def step_result(exit: Exit, *, would_change: bool) -> StepResult:
+    """Return the `result` output. `would_change` is true for a plan with changes."""
+    return StepResult.CHANGES if exit is Exit.OK and would_change else _RESULTS[exit]
+
+
+def step_exit(inputs: ActionInputs, exit: Exit) -> Exit:
+    """Return the step's exit code. Waiting fails it if `fail-on-waiting` is true, the default except for plan."""
+    fails = inputs.operation is not Operation.PLAN if inputs.fail_on_waiting is None else inputs.fail_on_waiting
+    return Exit.OK if exit is Exit.WAITING and not fails else exit
+
+
+def has_failed(step: StepReport) -> bool:
+    """Return whether the step has failed. Waiting is not a failure."""
+    return step.exit not in (Exit.OK, Exit.WAITING)
+
+
+def deciding_exit(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> Exit:
+    """Return the exit code that decides the step's result. A superseded step passes."""
+    if step.superseded:
+        return Exit.OK
+    return Exit.WAITING if _is_denied_deployment(inputs, step, environ) else step.exit
+
+
+def _is_denied_deployment(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> bool:
+    """Return whether only denials fail a deployment's plan. Its reconcile must record them and deploy other units."""
+    errors = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
+    context = ActionsContext.from_environ(environ) if errors == {Code.POLICY_DENIED} else None
+    return (
+        context is not None
+        and inputs.operation is Operation.PLAN
+        and not inputs.plan_only
+        and "--fail-on-leaving" not in inputs.arguments  # it fails without a diagnostic
+        and context.event in (PUSH, WORKFLOW_DISPATCH)
+        # Only deployments skip superseded runs, and they may run on a release branch.
+        and (context.ref == f"refs/heads/{context.default_branch}" or inputs.skip_superseded)
+    )
+
+
+def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
+    """Add the environments that a merge deploys, and their stages."""
+    from nyl.action.plans.rotations import promotion_targets, rotated_environments
+    from nyl.action.stages.stage_facts import merge_environments, project_stages
+    from nyl.action.stages.stage_rules import staged_environments
+
+    names = merge_environments(step.report.environments, process, inputs.release_branches)
+    staged = staged_environments(names or (), inputs.skip_environments, inputs.require_environment)
+    if inputs.skip_environments:
+        text = f"Skipping {enumerated(inputs.skip_environments)}."
+        text += "" if staged else " No environment is left to deploy."
+        write_out(f"{workflow_command('notice', text, title='nyl')}\n")
+    stages = project_stages(inputs.stages, staged, process) if inputs.stages else None
+    # Added last, because a promoted environment is only planned, and has no stage.
+    if names is not None:
+        names += dict.fromkeys([*promotion_targets(names, process), *rotated_environments(process)])
+    return replace(step, merge_environments=names, stages=stages)
+
+
+def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
+    """Replace NYL-SOURCE-SUPERSEDED with a notice. A job that applied nothing leaves the pull request unchanged."""
+    from nyl.action.stages.stage_facts import moved_branch_reason, other_later_pipelines, superseded_reason
+
+    reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
+    # The step does not start a reconcile if its branch has moved, so the report is then empty.
+    is_plan_or_unstarted = inputs.operation is Operation.PLAN or not step.report.environments
+    if reason is None and is_plan_or_unstarted:
+        reason = moved_branch_reason(inputs, process)
+    if reason is None:
+        return step
+    text = f"A newer commit supersedes this run, and its run continues the deployment: {reason}"
+    write_out(f"{workflow_command('notice', text, title=Code.SOURCE_SUPERSEDED.value)}\n")
+    note = f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n"
+    # The newer run has left out any other pipeline that this one was still deploying.
+    if stopped := other_later_pipelines(inputs, process):
+        form = code(f"pipelines: {' '.join(stopped)}")
+        advice = (
+            f"This run does not start the later stages of {enumerated(map(code, stopped))}. If the newer run left them "
+            f"out, wait for the next merge, or run the `nyl-reconcile` workflow with {form}."
+        )
+        warn(advice)
+        note += f"\n> [!WARNING]\n> {advice}\n"
+    ran = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
+    others = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
+    return replace(
+        step,
+        report=replace(step.report, diagnostics=others),
+        markdown=f"{note}\n{step.markdown}" if ran else note,
+        summary=f"{note}\n{step.summary}" if ran else note,
+        comments=ran or bool(stopped),
+        superseded=True,
+    )
+
+
+def unplanned_error(units: Sequence[str], environ: Mapping[str, str]) -> Diagnostic | None:
+    """Return the error for a pull request with unplanned units."""
+    context = ActionsContext.from_environ(environ) if units else None
+    if context is None or context.pull_request is None:
+        return None
+    return incomplete_plan(units, "set `fail-on-unplanned: false`; the units' warnings have further fixes")
+
+
+def incomplete_plan(units: Sequence[str], alternative: str) -> Diagnostic:
+    """Return the error for a plan that lacks `units`. `alternative` is a second fix."""
+    return Diagnostic(
+        Code.PLAN_FAILED,
+        f"The plan is incomplete: {enumerated(units)} could not be planned, or a policy was skipped.",
+        f"provide read-only credentials to the plan job, or {alternative}",
+    )
+
+
+def with_error(step: StepReport, error: Diagnostic) -> StepReport:
+    """Fail the step, and put the reason above its report."""
+    alert = f"> [!WARNING]\n> **{error.code.value}**: {prose(clipped(error.message, _LONGEST_NOTE))}"
+    alert += f"<br>Fix: {prose(error.fix)}\n\n"
+    report = replace(step.report, diagnostics=(*step.report.diagnostics, error))
+    return replace(step, exit=Exit.ERROR, report=report, markdown=alert + step.markdown, summary=alert + step.summary)
+
+
+def warn(text: str) -> None:
+    """Add a warning annotation to the step."""
+    write_out(f"{workflow_command('warning', text, title='nyl')}\n")
