@@ -7,10 +7,10 @@ from nyl.action.operations import rollback_rules as rules
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.model.requests import PromotionChoice
-from nyl.engine.rules.rollback_choice import Rollback
+from nyl.engine.rules.rollback_choice import RollbackSpec
 
 PROMOTION = PromotionChoice("images", state_revision="abc")
-ROLLBACK = Rollback("prod", "bad", 2, "good", source="good", units=("app",), promotion=PROMOTION)
+ROLLBACK = RollbackSpec("prod", "bad", 2, "good", source="good", units=("app",), promotion=PROMOTION)
 FIRST_JOB = ActionInputs(Operation.PLAN, ("prod",), operation_name="rollback")
 SECOND_JOB = ActionInputs(Operation.OPERATE, ("prod",), operation_name="rollback")
 
