@@ -29,6 +29,8 @@ def order(world, names, lines=DEFAULT, **producers):
         ("dev qa stg prd", DEFAULT, "dev, then qa + stg, then prd"),
         ("pre-prod prod", DEFAULT, "pre-prod, then prod"),
         ("stg pre-prod prd eu-prod", DEFAULT, "stg, then pre-prod, then eu-prod + prd"),
+        ("stg pre-prd prd", DEFAULT, "pre-prd + stg, then prd"),
+        ("qa prd-canary prd", ("prd-canary", "*"), "prd-canary, then qa, then prd"),
         ("live-dev stg live", DEFAULT, "live-dev, then stg, then live"),
         ("dev qa prd", ("dev",), "dev, then qa, then prd"),
         ("qa prd backup", ("*", "backup"), "qa, then backup, then prd"),
@@ -57,9 +59,9 @@ def test_usual_names_and_listed_environments_need_no_change(world, names, lines)
     assert not order(world, names, lines).early_production()
 
 
-def test_a_later_region_is_placed_by_a_kept_pattern_or_reported(world):
+def test_a_later_region_is_placed_by_a_pattern_or_reported(world):
     written = order(world, "stg prd").production_last().lines
-    assert order(world, "eu-prod eu-prd", written).early_production() == ["eu-prd"]
+    assert order(world, "eu-prod eu-prd prd-us eu-live", written).early_production() == ["eu-live"]
 
 
 def test_the_stage_label_counts(world):
