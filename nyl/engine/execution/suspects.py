@@ -15,10 +15,15 @@ from nyl.engine.rules.ledger import Ledger
 
 
 def is_suspect(
-    unit: str, needs: Mapping[str, Collection[str]], failing: Collection[str], has_change: Callable[[str], bool]
+    unit: str,
+    needs: Mapping[str, Collection[str]],
+    failing: Collection[str],
+    stopped: Collection[str],
+    has_change: Callable[[str], bool],
 ) -> bool:
-    """Return whether a unit has failed, or has the only change that explains a consumer's failure."""
-    if unit in failing or len(needs) == 1:
+    """Return whether a unit has failed, has the only change, or has the only one that explains a failure."""
+    has_other_work = any(name in failing or name in stopped or has_change(name) for name in needs if name != unit)
+    if unit in failing or not has_other_work:
         return True
     for consumer in failing:
         # The unit's producers do not count, unless their changes also reach the consumer without it.
@@ -38,7 +43,7 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
     needs = {name: unit.needs for name, unit in prepared.units.items()}
     failing = {row.unit for row in declared if _has_failed(row, ledger)}
     for name, stop in stops.items():
-        if is_suspect(name, needs, failing, partial(_has_change, prepared, ledger, reports, name)):
+        if is_suspect(name, needs, failing, stops, partial(_has_change, prepared, ledger, reports, name)):
             reports[name] = replace(reports[name], stop=replace(stop, is_suspect=True))
     return tuple(reports.values())
 

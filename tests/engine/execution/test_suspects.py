@@ -9,7 +9,8 @@ NEEDS = {"build": [], "app": ["build"], "web": ["app"], "cdn": [], "smoke": ["we
 @table(
     "failing, changed, expected",
     {
-        "no failure": ([], [], False),
+        "the only change": ([], ["app"], True),
+        "another change": ([], ["web"], False),
         "its own failure": (["app"], ["web"], True),
         "an independent failure": (["cdn"], [], False),
         "an unchanged test": (["smoke"], [], True),
@@ -21,8 +22,8 @@ NEEDS = {"build": [], "app": ["build"], "web": ["app"], "cdn": [], "smoke": ["we
     },
 )
 def test_a_unit_is_suspected_if_no_other_change_explains_the_failure(failing, changed, expected):
-    assert is_suspect("app", NEEDS, failing, changed.__contains__) is expected
+    assert is_suspect("app", NEEDS, failing, ["app"], changed.__contains__) is expected
 
 
-def test_the_only_unit_is_suspected_without_a_failure():
-    assert is_suspect("app", {"app": []}, [], bool)
+def test_another_stopped_plan_may_be_the_broken_change():
+    assert not is_suspect("app", NEEDS, [], ["app", "cdn"], lambda _: False)

@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from nyl.engine.model.results import Action, UnitReport
-from nyl.engine.model.stops import Cause
+from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.permissions import Consent, Permission, check_change
 from nyl.engine.rules.volumes import keep_commands, planned_volume_warnings, removal_warnings
@@ -38,6 +38,13 @@ def test_the_fix_annotates_before_it_approves_and_offers_a_revert_instead_of_a_h
     fix = execution_step("prod", "web", stop, KEY, [CLAIM])
     assert fix.index("kubectl -n web annotate pvc data ") < fix.index(f"--approve web={KEY}") < fix.index("revert")
     assert "hold" not in fix
+
+
+@pytest.mark.parametrize("is_suspect", [False, True])
+def test_other_deletions_offer_a_revert_with_or_without_a_hold(is_suspect):
+    stop = Stop(Cause.NO_DESTROY, "", GrantedOptions(approval=True, has_plan=True), is_suspect=is_suspect)
+    fix = execution_step("prod", "infra", stop, KEY)
+    assert ("merge a revert" in fix, "nyl hold" in fix) == (True, not is_suspect)
 
 
 def test_objects_of_one_type_share_a_quoted_command():
