@@ -1,14 +1,20 @@
 """A hint lists every input that its command needs, and none that the repository's workflow lacks."""
 
+from types import SimpleNamespace
+
+from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic
 from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.rules.next_steps import REVIEW_SCRIPTS
-from nyl.engine.rules.pauses import APPROVE_JOB, RERUN_JOBS
+from nyl.engine.rules.pauses import APPROVE_JOB, RERUN_JOBS, SourcePosition
+from nyl.engine.run.pauses import PauseChange
+from nyl.project.resources import EnvironmentSource
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.workflow_hints import for_workflows
+from nyl.state.model.documents import Pause, SourceOverride
 
 PROMOTE = command("promote", path="release", revision="abc", allow_rejected=True, reason=REASON)
 
@@ -94,3 +100,15 @@ def test_a_rollback_mentions_plan_only_if_its_workflow_has_it() -> None:
 def test_a_pause_is_ended_in_a_terminal_if_no_workflow_approves() -> None:
     assert "summary explains" in hint(APPROVE_JOB, "nyl-approve", "environment")
     assert "pull the merged commit" in hint(APPROVE_JOB, "nyl-plan", "")
+
+
+def test_a_plan_that_undoes_a_rollback_first_warns_its_reviewer() -> None:
+    rollback = SourceOverride("v1", "v2", Pause("run", "ci", Instant(0), "v2", "v1", "v1", 0))
+    environment = SimpleNamespace(name="dev", source=EnvironmentSource())
+    prepared = SimpleNamespace(
+        name="dev", environment=environment, source=SimpleNamespace(promotion=None, override=None)
+    )
+    for after, opening in ((None, "Approving this deployment ends the rollback"), (rollback, "dev was rolled back")):
+        [alert] = PauseChange(SourcePosition("v1", rollback), after, has_work=True).plan_warnings(prepared)
+        assert hint(alert.message, "nyl-approve", "environment").startswith(opening)
+        assert alert.message.startswith("dev was rolled back")

@@ -293,3 +293,9 @@ def test_only_a_hold_in_a_rollback_is_lifted_after_the_fix(reason, pause, is_adv
     stop = hold_stop(SimpleNamespace(pause=pause, promotions={}), reason)
     warning = condition_warning("dev", UnitReport("db", "OpenTofu", Result.HELD, detail="it changed", stop=stop))
     assert ("rollback" in warning.fix) is is_advised
+
+
+def test_the_run_that_starts_a_rollback_advises_merging_the_fix_before_lifting_any_hold():
+    held = UnitReport("db", "OpenTofu", Result.HELD, detail="it changed", stop=Stop(Cause.HELD, hold_reason="down"))
+    [warning] = condition_warnings("dev", [held], is_rollback=True)
+    assert "first merge the fix" in warning.fix

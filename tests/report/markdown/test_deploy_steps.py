@@ -2,9 +2,12 @@
 
 import pytest
 
+from nyl.core.sentences import command
+from nyl.core.structs import replace
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.workflow_approvals import waiting_units
+from nyl.report.markdown.workflow_hints import workflow_for
 
 CONTEXT = MarkdownContext(
     workflows={"nyl-operate": "https://example.com/nyl-operate.yml"},
@@ -49,3 +52,25 @@ def test_a_hold_is_offered_only_to_keep_the_resources_of_a_working_unit(unit, pl
 def test_the_way_to_keep_a_volume_precedes_its_approval(unit, planned):
     _, _, rest = steps(unit, planned).partition("```sh\nkubectl -n web annotate pvc uploads ")
     assert "`operation: rollback`, `environment: prod`, `revision: abc`, `id: app=sha256:1`" in rest
+
+
+def test_one_warning_about_a_released_fix_precedes_the_forms():
+    before, after = steps({"cause": "destructive", "changeDigest": "sha256:1"}).split("once a fix has been released")
+    assert ("`operation: " in before, after.count("`operation: rollback`")) == (False, 2)
+
+
+def test_the_hold_form_has_the_reason_that_identifies_a_rollback():
+    assert "`unit: app`, `reason: rollback`" in steps({"cause": "destructive", "changeDigest": "sha256:1"})
+
+
+def test_a_plan_that_may_vary_gets_a_complete_form_with_its_outline():
+    text = steps({"cause": "outside-plan", "changeDigest": "sha256:1", "outlineDigest": "sha256:2"})
+    _, _, rest = text.partition("If a value differs in each job")
+    assert "`operation: rollback`, `environment: prod`, `revision: abc`, `id: app=sha256:2`, `reason: <text>`" in rest
+
+
+@pytest.mark.parametrize(("digest", "is_explained"), [("<digest>", True), ("sha256:1", False)])
+def test_a_form_without_its_digest_explains_where_to_find_it(digest, is_explained):
+    teardown = replace(command("reconcile", "prod", allow_teardown_of="app"), digests=(f"app={digest}",))
+    form = workflow_for(teardown, replace(CONTEXT, chosen_revisions={"prod": "abc"}))
+    assert ("under the unit's planned change" in form) is is_explained

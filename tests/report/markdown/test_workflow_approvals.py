@@ -19,15 +19,21 @@ def merge_steps(units):
 
 
 def rollback_steps(units):
+    context = MarkdownContext(
+        workflows={"nyl-operate": "https://example.com/nyl-operate.yml"}, operations=frozenset({"deploy"})
+    )
     section = {"source": "a" * 40, "units": units}
-    return result_steps("dev", section, list(waiting_units(units, {})), MarkdownContext(), {})
+    return result_steps("dev", section, list(waiting_units(units, {})), context, {})
 
 
-@pytest.mark.parametrize(("steps", "field"), [(merge_steps, "digests"), (rollback_steps, "id")])
-def test_the_steps_offer_the_outline_only_for_a_plan_that_may_vary(steps, field):
+@pytest.mark.parametrize(
+    ("steps", "digests"),
+    [(merge_steps, "\napp=sha256:2 db=sha256:1\n"), (rollback_steps, "`id: app=sha256:2 db=sha256:1`")],
+)
+def test_the_steps_offer_the_outline_only_for_a_plan_that_may_vary(steps, digests):
     text = steps({"app": stopped(outlineDigest="sha256:2", differingAttributes=["web.ami"]), "db": stopped()})
-    differences, _, approval = text.partition(f"set `{field}` to this instead")
-    assert ("`web.ami`" in differences, "\napp=sha256:2 db=sha256:1\n" in approval) == (True, True)
+    differences, _, approval = text.partition("instead")
+    assert ("`web.ami`" in differences, digests in approval) == (True, True)
     assert VARYING_PLANS not in steps({"db": stopped()})
 
 
