@@ -121,6 +121,12 @@ def _text(report: "Report") -> str:
 
 def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield the checks that need knowledge of the repository's own jobs."""
+    from nyl.engine.discovery.environments import DEFAULT
+
+    environments = {env["name"] for unit in units for env in unit["environments"]}
+    if environments > {DEFAULT}:
+        yield f"The environment {DEFAULT} does not wait for staging. If one of its modules is production, delete the"
+        yield "generated files, and run `nyl discover -e ENV --write DIR` for that module before the others."
     yield "If your jobs never deploy a module, such as a bootstrap, set its unit's `enabled: false`."
     yield "nyl runs no other step of your jobs, such as a build or a migration."
     if len(units) > 1:

@@ -447,3 +447,16 @@ def test_the_next_steps_are_printed_once(world: World) -> None:
     text = world.nyl("discover", "--write").stdout
     for advice in ("bootstrap", "no other step", "dependsOn: [{unit: NAME}]", "{{ values.size }}"):
         assert text.count(advice) == 1
+    assert "does not wait for staging" not in text
+
+
+@pytest.mark.slow
+def test_a_module_without_an_environment_can_be_assigned_as_printed(world: World) -> None:
+    for name in ("envs/staging", "envs/prod", "dns"):
+        world.write(f"{name}/main.tf", root(name))
+    world.commit()
+    assert "default does not wait for staging" in world.nyl("discover", "--write").stdout
+    world.git("clean", "-fd")
+    world.nyl("discover", "-e", "prod", "--write", "dns")
+    assert "default" not in world.nyl("discover", "--write").stdout
+    assert "prod" in (world.root / "units/dns.yaml").read_text()

@@ -8,6 +8,7 @@ from nyl.engine.rules.claims import (
     ClaimIndex,
     adoption_error,
     continuity_error,
+    duplicate_error,
     execution_error,
     is_new_to,
     preview_adoption_error,
@@ -167,6 +168,12 @@ SERIAL = {"s3://a": with_serial("one", 5)}
 )
 def test_a_unit_stops_unless_it_finds_the_state_that_it_applied(unit, found, expected):
     assert code(continuity_error(unit, found)) is expected
+
+
+def test_environments_that_share_a_resource_are_advised_to_keep_it():
+    for environment in ("dev", "prod"):
+        fix = duplicate_error(declared("a", STATE), [declared("b", STATE, environment)]).diagnostic.fix
+        assert ("from only one of them" in fix) == (environment == "prod")
 
 
 def test_a_refused_execution_identifies_the_owner():
