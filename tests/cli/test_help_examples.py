@@ -91,6 +91,10 @@ nyl attest -e dev --unit web --name review --result fail --reason 'No login'
 nyl get states -e staging --limit 5
 nyl get promotions -e staging
 """
+_ROLLBACK = """
+nyl rollback -e prod
+nyl rollback -e prod --revision v1.4.0
+"""
 _RECOVER = """
 nyl hold -e dev --unit database --reason 'Restoring a backup'
 nyl resume -e dev --unit database
@@ -158,7 +162,19 @@ nyl force-unlock -e dev --unit network 6f1c2a9e-41d7-8c3b-52e0-9a7d4b1f0c68
 nyl hold -e dev --unit network --reason Repair
 nyl exec -e dev --unit network -- state list
 """
-_SCRIPTS = (_NEW_PROJECT, _INSPECT, _PROMOTE, _RECOVER, _DEAD_RUN, _REMOVE, _STATES, _KUBERNETES, _GITHUB, _TERRAFORM)
+_SCRIPTS = (
+    _NEW_PROJECT,
+    _INSPECT,
+    _PROMOTE,
+    _ROLLBACK,
+    _RECOVER,
+    _DEAD_RUN,
+    _REMOVE,
+    _STATES,
+    _KUBERNETES,
+    _GITHUB,
+    _TERRAFORM,
+)
 _RELEASE = """\
 apiVersion: k8s.nyl/v1
 kind: Release
@@ -220,6 +236,15 @@ def test_the_examples_that_edit_a_project(world: World) -> None:
 @pytest.mark.parametrize("script", [_INSPECT, _PROMOTE, _RECOVER, _REMOVE], ids=["get", "promote", "recover", "remove"])
 def test_the_examples_for_a_deployed_project(tmp_path: Path, script: str) -> None:
     _run(copied(tmp_path, _shop), script)
+
+
+@pytest.mark.slow
+def test_the_rollback_examples(world: World) -> None:
+    world.environment("prod").unit("web", arguments=["v1"]).initialise("prod").nyl("reconcile", "-e", "prod")
+    _run(world, "git tag v1.4.0")
+    world.unit("web", arguments=["v2"]).commit()
+    world.nyl("reconcile", "-e", "prod")
+    _run(world, _ROLLBACK.replace("rollback", "rollback --yes"))  # The test has no terminal for the question.
 
 
 @pytest.mark.slow
