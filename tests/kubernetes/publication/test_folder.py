@@ -127,7 +127,8 @@ def test_unowned_files_stay_as_they_are_and_so_do_their_directories(output: Outp
     (output.folder / "apps/empty").mkdir()
     before = readme.stat()
     output.write(rendered({API: "c"}))
-    assert (readme.read_text(), readme.stat()) == ("mine", before)
+    assert readme.stat() == before  # first, because reading the file changes its access time
+    assert readme.read_text() == "mine"
     assert (output.folder / "apps/empty").is_dir()
 
 
