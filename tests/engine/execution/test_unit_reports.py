@@ -289,9 +289,10 @@ def test_a_hold_that_keeps_drift_is_lifted_after_the_code_has_the_change(has_dri
 @pytest.mark.parametrize(
     ("reason", "pause", "is_advised"), [("incident", None, False), ("rollback", None, True), ("incident", "yes", True)]
 )
-def test_only_a_hold_in_a_rollback_is_lifted_after_the_fix(reason, pause, is_advised):
+@pytest.mark.parametrize("pending", ["it changed", ""])
+def test_only_a_hold_in_a_rollback_is_lifted_after_the_fix(reason, pause, is_advised, pending):
     stop = hold_stop(SimpleNamespace(pause=pause, promotions={}), reason)
-    warning = condition_warning("dev", UnitReport("db", "OpenTofu", Result.HELD, detail="it changed", stop=stop))
+    warning = condition_warning("dev", UnitReport("db", "OpenTofu", Result.HELD, detail=pending, stop=stop))
     assert ("rollback" in warning.fix) is is_advised
 
 
