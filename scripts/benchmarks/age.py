@@ -27,6 +27,7 @@ from tests.support.servers.http_git import HttpGit, serve
 
 _WEEKS = (30, 300)
 _GOAL = 1.3
+_ROLLBACK_CPU_GOAL = 1.2
 _CLONES = {"shallow": "--depth=1", "blobless": "--filter=blob:none"}
 _STAGES = ("dev", "staging", "prod")
 _RECORDING_RELEASE = "0.4.0"
@@ -44,6 +45,7 @@ class _Job:
     name: str
     program: Program
     promotes: tuple[str, str] | None = None
+    cpu_goal: float = _GOAL
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,9 @@ class _Project(NylWorld):
     def deploy(self, environment: str) -> Program:
         return self.program("reconcile", "-e", environment)
 
+    def roll_back(self, environment: str) -> Program:
+        return self.program("rollback", "-e", environment, "--yes")
+
     def release(self) -> None:
         """Deploy the last commit to dev, and promote it through every stage."""
         self.deploy("dev").once()
@@ -102,7 +107,7 @@ def age(bench: Bench) -> Iterator[Row]:
             sides = list(zip(projects, servers, jobs, strict=True))
             for kind, option in _CLONES.items():
                 young, old = _in_turns(sides, option, bench.rounds)
-                yield from _rows(bench, f"{jobs[0].name}, {kind} clone", old, young)
+                yield from _rows(bench, f"{jobs[0].name}, {kind} clone", old, young, jobs[0].cpu_goal)
             # The next job continues from this one's result.
             for job in jobs:
                 job.program.once()
@@ -174,8 +179,8 @@ def _jobs(project: _Project) -> Iterator[_Job]:
     yield _Job("`promote` to prod", project.program("promote", "to-prod"), ("prod", commit))
 
     project.deploy("prod").once()
-    rollback = project.program("promote", "to-prod", "--revision", previous, "--reason", "bench")
-    yield _Job("rollback of prod", rollback, ("prod", previous))
+    yield _Job("`rollback` of prod", project.roll_back("prod"), ("prod", previous), _ROLLBACK_CPU_GOAL)
+    yield _Job("`rollback` of dev", project.roll_back("dev"), cpu_goal=_ROLLBACK_CPU_GOAL)
 
 
 def _in_turns(sides: Sequence[tuple[_Project, HttpGit, _Job]], clone_option: str, rounds: int) -> list[_Cost]:
@@ -206,7 +211,7 @@ def _run(project: _Project, server: HttpGit, job: _Job, clone_option: str) -> _C
     return _Cost(sample, server.bytes_sent() / 1024, server.round_trips())
 
 
-def _rows(bench: Bench, job: str, old: _Cost, young: _Cost) -> Iterator[Row]:
-    yield bench.cpu_ratio(job, old.sample, YOUNGER, young.sample, _GOAL)
+def _rows(bench: Bench, job: str, old: _Cost, young: _Cost, cpu_goal: float) -> Iterator[Row]:
+    yield bench.cpu_ratio(job, old.sample, YOUNGER, young.sample, cpu_goal)
     yield bench.count_ratio(job, old.kibibytes, YOUNGER, young.kibibytes, _GOAL, " KiB")
     yield bench.count_ratio(job, old.operations, YOUNGER, young.operations, 1, " operations")

@@ -1,4 +1,4 @@
-"""Count the plans, applies and jobs that an event causes in the generated workflows.
+"""Count the plans, applies and jobs that an event causes in the generated workflows, and a rollback's plans.
 
 The workflows run on the tests' simulated GitHub, with the working tree's nyl. A wrapper logs the commands of the real
 OpenTofu, whose roots contain only `terraform_data`.
@@ -42,7 +42,7 @@ exit $code
 
 def workflow_counts(bench: Bench) -> Iterator[Row]:
     """The plans, applies and jobs of the generated workflows for common changes."""
-    for count in (_plan_only, _base_root, _regions, _first_stage):
+    for count in (_plan_only, _base_root, _regions, _first_stage, _rollback):
         yield from count(bench)
 
 
@@ -134,6 +134,27 @@ def _first_stage(bench: Bench) -> Iterator[Row]:
         yield bench.count(event, len(project.github.started), 2, " jobs")
 
 
+def _rollback(bench: Bench) -> Iterator[Row]:
+    with open_project(bench.folder / "rollback", ("staging", "prod")) as project:
+        world = project.world
+        for stage in ("staging", "prod"):
+            declare_root(world, f"{stage}/network")
+            declare_root(world, f"{stage}/app", f"{stage}/network")
+        project.deploy()
+        for stage in ("staging", "prod"):
+            declare_root(world, f"{stage}/app", f"{stage}/network", value="v2")
+        world.commit(push=False)
+        project.merge()
+
+        previous = ("-e", "staging", "--source", "HEAD~")
+        limit = project.plans_of("plan", *previous)
+        limit += project.plans_of("reconcile", *previous, "--no-destroy")
+        plans = project.plans_of("rollback", "-e", "prod", "--yes")
+        if not project.count("apply"):
+            sys.exit("the rollback applied no plan")
+        yield bench.count("`nyl rollback` of one root", plans, limit, " plans")
+
+
 class CountedProject:
     """A project on the simulated GitHub, with a log of the OpenTofu commands of its last workflow run."""
 
@@ -169,6 +190,12 @@ class CountedProject:
         self._log.write_text("")
         if not (self.github.merge() and self.count("apply")):
             sys.exit(f"the merge was not deployed\n{self.github.log}")
+
+    def plans_of(self, *arguments: str) -> int:
+        """Run a nyl command, and return the number of its OpenTofu plans."""
+        self._log.write_text("")
+        self.world.nyl(*arguments)
+        return self.count("plan")
 
     def log(self) -> list[str]:
         """Return the starts and ends of the commands, such as `start plan 4711`."""
