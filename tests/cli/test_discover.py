@@ -458,5 +458,6 @@ def test_a_module_without_an_environment_can_be_assigned_as_printed(world: World
     assert "default does not wait for staging" in world.nyl("discover", "--write").stdout
     world.git("clean", "-fd")
     world.nyl("discover", "-e", "prod", "--write", "dns")
-    assert "default" not in world.nyl("discover", "--write").stdout
+    others = world.nyl("discover", "--write")
+    assert "default" not in others.stdout + others.stderr
     assert "prod" in (world.root / "units/dns.yaml").read_text()
