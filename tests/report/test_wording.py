@@ -71,7 +71,7 @@ def test_a_piped_recovery_gives_the_next_step_on_stderr(tmp_path: Path) -> None:
     world = World(tmp_path)
     world.environment().unit("app", script="exit 1").initialise().reconcile(exits=3)
     ended = world.nyl("recover", "-e", "dev", "--unit", "app", "--retry", "--reason", "Fixed")
-    assert "run `nyl reconcile -e dev` to continue" in ended.stderr
+    assert "Run `nyl reconcile -e dev` to continue" in ended.stderr
     assert "to continue" not in ended.stdout
 
 

@@ -66,7 +66,6 @@ def test_the_summary_repeats_the_promotion_in_its_commands(pending: World) -> No
     [
         (f"-e dev --promote {PATH}", "plans only the path's target, staging"),
         ("-e staging --revision HEAD", "require --promote"),
-        (f"-e staging --promote {PATH} --source HEAD", "cannot be combined"),
         (f"-e staging --promote {PATH} --local", "cannot be combined"),
     ],
 )

@@ -210,7 +210,7 @@ def _replace_clock(later: float, outage: RemoteOutage | None, *, hurries: bool) 
     """Advances the clock, so that a lease expires or a pause ends without waiting."""
     if not (later or hurries):
         return
-    from nyl.core import surroundings
+    from nyl.core import system
     from nyl.core.clock import Instant, SystemClock
 
     class AheadClock(SystemClock):
@@ -231,8 +231,8 @@ def _replace_clock(later: float, outage: RemoteOutage | None, *, hurries: bool) 
                 super().sleep(seconds)
 
     clock: Callable[[], SystemClock] = AheadClock
-    assert surroundings.__dict__["SystemClock"] is SystemClock
-    surroundings.__dict__["SystemClock"] = clock
+    assert system.__dict__["SystemClock"] is SystemClock
+    system.__dict__["SystemClock"] = clock
 
 
 def _import_everything() -> None:
