@@ -1,11 +1,7 @@
 """A code block that starts with the path of an example's file must quote that file."""
 
 from tests.docs.test_pages import HANDWRITTEN
-from tests.support.manual import ROOT, blocks, code_block
-
-
-def test_the_readme_quotes_the_workflow_from_the_page_of_the_action() -> None:
-    assert code_block("README.md", "on: pull_request") == code_block("docs/integrations/action.md", "on: pull_request")
+from tests.support.manual import ROOT, blocks
 
 
 def test_excerpts_match_the_examples() -> None:

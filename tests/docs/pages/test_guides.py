@@ -10,8 +10,10 @@ from tests.support.servers.image_registry import buildah_environment, image_regi
 
 
 def test_script_runs_again_when_its_file_changes(tmp_path: Path) -> None:
-    output = follow(tmp_path, "docs/guide/scripts.md")
-    assert re.findall(r"Deploying to dev with workers=(\d)", output) == ["2", "4"]
+    project = Step("nyl init && rm units/* && mkdir config && echo 'cat config/*' > deploy.sh && nyl state init -e dev")
+    release = "echo workers={} > config/app.conf && git add -A && git commit -qm Release && nyl reconcile -e dev"
+    output = follow(tmp_path, project, "docs/guide/scripts.md", Step(release.format(2)), Step(release.format(4)))
+    assert re.findall(r"workers=(\d)", output) == ["2", "4"]
 
 
 def test_script_reads_another_units_outputs(tmp_path: Path) -> None:

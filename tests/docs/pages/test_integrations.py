@@ -21,7 +21,7 @@ def test_workflows_follow_the_settings(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_team_releases_while_another_fails_in_staging(tmp_path: Path) -> None:
+def test_teams_deploy_without_a_warning(tmp_path: Path) -> None:
     printed = follow(tmp_path, "docs/integrations/teams.md")
     assert "warning" not in printed
 

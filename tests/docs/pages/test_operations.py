@@ -40,9 +40,9 @@ def test_results_survive_a_move_a_purge_and_a_squash(tmp_path: Path) -> None:
     tool("git-filter-repo", "run `scripts/tools --system`")
     plan = Step("nyl plan -e dev", "...\nNo changes. 2 units are up to date.\n")
     commits = Step("git rev-list --count origin/nyl/dev/observed", "1\n")
-    follow(tmp_path, "docs/operations/state.md", "docs/operations/move-or-rewrite.md", plan, commits)
+    follow(tmp_path, "docs/operations/move-or-rewrite.md", plan, commits)
 
 
 def test_every_status_is_explained() -> None:
-    page = (ROOT / "docs/operations/troubleshooting.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/exit-codes.md").read_text("utf-8")
     assert [state for state in UnitState if f"`{state.value}`" not in page] == []

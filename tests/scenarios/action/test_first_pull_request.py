@@ -153,9 +153,9 @@ def test_only_a_warning_that_the_base_branch_lacks_gets_a_comment(world, github)
     assert "live/dev/queue" in comment
 
 
-def test_the_manuals_shortest_workflow_posts_a_plan_without_a_state(world):
+def test_the_manuals_custom_workflow_posts_a_plan_without_a_state(world):
     workflow = ".github/workflows/plan.yml"
-    world.write(workflow, code_block("docs/integrations/action.md", "on: pull_request"))
+    world.write(workflow, code_block("docs/integrations/action.md", "on:\n"))
     base = world.environment().commit()
     head = world.unit("app").commit(branch="topic")
     with serve_git_host(world) as host:
