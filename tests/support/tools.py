@@ -29,7 +29,7 @@ def tofu() -> Path:
 
 
 def providers() -> Path:
-    """The mirror of the `random`, `local` and `restapi` providers. Call this in every test that uses one."""
+    """The mirror of the providers that `scripts/tools` lists. Call this in every test that uses one."""
     if not TERRAFORM_CONFIGURATION.is_relative_to(TOOLS):
         missing(f"The provider mirror is not installed; {_PINNED}")
     return TOOLS / "providers"
