@@ -1,11 +1,13 @@
 """With a remote backend, the state and the text of a plan are taken from what `plan` produced."""
 
+import dataclasses
 import json
 import shutil
 from collections.abc import Iterator, Mapping
 
 import pytest
 
+from nyl.core.masking import Masker
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.terraform.binary import TerraformError
 from nyl.units.terraform.driver import OpenTofuDriver
@@ -67,6 +69,59 @@ def test_a_plan_and_an_update_take_three_commands_and_claim_the_stored_serial(
     assert claims == ["", first, first, first, stored(server)]
     assert first != stored(server)
     assert remote.apply().versions == {remote.driver.program: remote.version}
+
+
+OUTPUTS = """
+output "absent" { value = null }
+output "nested" { value = { ratio = 0.1, zones = toset(["b", "a"]), none = null } }
+output "password" {
+  value     = "canary-${var.size}"
+  sensitive = true
+}
+check "password" {
+  assert {
+    condition     = var.size == 0
+    error_message = "Rejected canary-${var.size}."
+  }
+}
+"""
+
+
+@pytest.mark.parametrize("terragrunt", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_an_empty_plan_starts_no_show_and_has_the_same_result(remote: Module, terragrunt: bool) -> None:
+    remote.write(HTTP + SIZED + SHOWN + OUTPUTS)
+    if terragrunt:
+        (remote.bin / "terragrunt").symlink_to(tools.tool("terragrunt"))
+        address = remote.spec.pop("backend")["address"]
+        remote.admit(TF_HTTP_ADDRESS=address)
+        remote.write("", "infra/db/terragrunt.hcl")
+        remote.spec["terragrunt"] = True
+    remote.applied()
+    remote.declare(absent="string", nested="object", size="integer")
+    remote.context.masker = Masker()
+    plans = []
+
+    assert "show" not in commands(lambda: plans.append(remote.planned()))
+    remote.tool('#!/bin/sh\nexec "$REAL" "$@"\n')
+    assert "show" in commands(lambda: plans.append(remote.planned()))
+
+    direct, wrapped = map(dataclasses.asdict, plans)
+    assert direct == wrapped
+    assert direct["outputs"] == {"absent": None, "nested": {"ratio": 0.1, "zones": ["a", "b"], "none": None}, "size": 1}
+    assert "Rejected ***." in direct["warnings"][0]
+
+
+@pytest.mark.long
+def test_an_empty_plan_claims_the_state_and_an_edited_output_is_a_change(remote: Module, server: StateServer) -> None:
+    remote.applied()
+    claims = record_claims(remote)
+    assert remote.planned().same_outputs_as == stored(server)
+    assert claims == [stored(server)]
+
+    remote.write(HTTP + SIZED + 'output "size" { value = 2 }\n')
+    remote.declare(size="integer")
+    edited = remote.planned()
+    assert (edited.outputs, edited.same_outputs_as) == ({"size": 2}, "")
 
 
 def test_an_apply_that_restores_the_stored_values_does_not_raise_the_claimed_serial(
