@@ -354,10 +354,22 @@ class RunnerValues:
 
 
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
-    """Mask a resource address. Published plans are compared with fresh ones, so it must stay unique and the same."""
-    text = (masker.portable if isinstance(masker, DisplayMasker) else masker).mask(address)
+    """Mask a resource address in the same way in every job, because published plans are compared with fresh ones."""
+    text = _portable(masker).mask(address)
     hidden = runner_values.mask_data(text) if runner_values else text
     return text if hidden == text else f"{hidden} ({digest(text)[-8:]})"
+
+
+def is_ambiguous(address: str, masker: Masker) -> bool:
+    """Return whether `mask_address` can return the same text for another address.
+
+    A suffix keeps runner values apart. A secret gets none, because a short one could be guessed from it.
+    """
+    return MASK in _portable(masker).mask(address)
+
+
+def _portable(masker: Masker) -> Masker:
+    return masker.portable if isinstance(masker, DisplayMasker) else masker
 
 
 def _with_parts(value: str) -> Iterator[str]:

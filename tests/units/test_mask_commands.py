@@ -1,5 +1,7 @@
 """A tool's `add-mask` command hides its value, however the bytes arrive."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from nyl.cli.shared.runner_masks import mask_commands
@@ -8,7 +10,7 @@ from nyl.core.masking import Masker, tool_masker
 from nyl.units.context import capturing_script
 from nyl.units.outcomes import Planned
 from nyl.units.streams import LONGEST_LINE, LastLines, MaskedStream, Transcript
-from nyl.units.validation import masked
+from nyl.units.validation import masked, public_plan
 from tests.units.test_transcript import shown
 
 
@@ -85,8 +87,9 @@ def test_a_request_reaches_running_units_but_spares_their_names_outputs_and_plan
     tool_masker((), {}, (), ["dev", "login"]).request(["s3cret", "database", "1234"])
     assert running.mask("s3cret of database") == "*** of database"
     assert not running.reveals("s3cret")
-    plan = Planned("1234", "sha256:1234", values={"a.b1234": {"/size": "sha256:1234"}})
-    assert (masked(plan, running).text, masked(plan, running).values) == ("***", plan.values)
+    plan = Planned("1234", "sha256:abcd", values={"a.b1234": {"/size": "sha256:1234"}})
+    public = masked(public_plan(SimpleNamespace(kind="OpenTofu"), plan, running), running)
+    assert (public.text, public.values) == ("***", plan.values)
 
 
 def test_the_runner_receives_no_text_that_would_make_it_drop_a_job_output():

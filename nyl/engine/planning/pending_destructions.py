@@ -47,15 +47,20 @@ def shared_destructions(
     """Return the proposed changes that can lose data, and that the base's plan has too."""
     # The objects that a failed apply left behind must not make its fix wait.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
-    # A plan does not list a moved resource's old address, so its type has to identify it.
+    # A plan does not list a moved resource's old address, so its type has to identify it, as it does a masked one.
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
-    unmatched = {(resource_type(change.address), change.action) for change in waiting.difference(proposed)}
+    unmatched = {_type_and_action(change) for change in waiting.difference(proposed)}
+    masked_at_base = {_type_and_action(change) for change in waiting if change.plan}
     shared = []
     for change in lost_resources(proposed):
-        is_renamed = change.address in moved and (resource_type(change.address), change.action) in unmatched
-        if change in waiting or is_renamed:
+        candidates = unmatched if change.address in moved or change.plan else unmatched & masked_at_base
+        if change in waiting or _type_and_action(change) in candidates:
             shared.append(change)
     return tuple(shared)
+
+
+def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:
+    return resource_type(change.address), change.action
 
 
 def _loses_data(row: UnitReport) -> bool:

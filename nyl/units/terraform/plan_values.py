@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.canonical import digest
+from nyl.core.masking import MASK
 from nyl.core.pointers import get, join, with_parents
 from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE
 
@@ -47,7 +48,10 @@ class ValueHasher(Struct, frozen=True):
     def _hash(self, value: Any) -> str:
         if has_marker(value, UNKNOWN):
             return UNKNOWN_VALUE
-        text = self.mask(json.dumps(value, sort_keys=True, ensure_ascii=False))
+        text = json.dumps(value, sort_keys=True, ensure_ascii=False)
+        if self.mask(text) != text:
+            # The value's hash would reveal a short secret, and that of its masked text would match any other secret.
+            return MASK
         return digest([text, self.key] if has_marker(value, SENSITIVE) else text)[-_VALUE_DIGEST_LENGTH:]
 
 

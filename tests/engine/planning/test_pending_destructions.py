@@ -43,6 +43,8 @@ def changes(text):
         ("replace disk.a leftover", "replace disk.a leftover", ""),
         ("move disk.b, replace disk.b", "replace disk.a", "replace disk.b"),
         ("move disk.b, replace disk.b, replace disk.a", "replace disk.a", "replace disk.a"),
+        ("delete disk.*** plan, delete dns.*** plan", "delete disk.a", "delete disk.*** plan"),
+        ("delete disk.a, delete dns.a", "delete disk.*** plan", "delete disk.a"),
     ],
 )
 def test_only_a_loss_of_data_that_the_base_plans_is_pending(proposed, at_base, pending):
