@@ -70,10 +70,12 @@ def test_another_commit_is_deployed_with_an_operation() -> None:
 def test_a_rollback_continues_as_a_rollback_even_without_a_form() -> None:
     line = command("reconcile", "prod", allow_incomplete=True, plan="/tmp/report.json")
     report = Report(ReportKind.RECONCILE, diagnostics=(Diagnostic(Code.USAGE, "", Sentence(line, " or ", RERUN_JOBS)),))
-    context = MarkdownContext(full_report="https://example.com/run", chosen_revisions={"prod": "abc"}, is_rollback=True)
+    context = MarkdownContext(
+        full_report="https://example.com/run", chosen_revisions={"prod": "abc"}, rollback_range="abc..def"
+    )
     [shown] = for_workflows(report, context).diagnostics
     assert shown.fix == (
-        "`nyl rollback -e prod --revision abc --allow-incomplete` or run `nyl rollback -e prod --revision abc`"
+        "`nyl rollback -e prod --revision abc..def --allow-incomplete` or run `nyl rollback -e prod --revision abc`"
     )
 
 

@@ -171,7 +171,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     if section is None or not section.get("source"):
         return step
     workspace = open_workspace(process)
-    context = replace(markdown_context(process.environ), is_rollback=inputs.is_rollback)
+    context = markdown_context(process.environ)
     # A rollback that stops before its first change has no pause yet, but the run that continues it starts one.
     is_unfinished = inputs.operation is not Operation.PLAN and document["exit"] != Exit.OK
     may_pause = is_unfinished or has_pause_alert(step, Severity.WARNING)

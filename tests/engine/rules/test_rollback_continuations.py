@@ -10,7 +10,7 @@ from nyl.engine.model.results import Deployment, EnvironmentReport, Incident, Re
 from nyl.engine.rules.pauses import overtaken_error
 from nyl.engine.rules.rollback_continuations import Continuation
 
-ROLLBACK = "nyl rollback -e prod --revision v1 --yes"
+ROLLBACK = "nyl rollback -e prod --revision v1..v2 --yes"
 
 
 def rewritten(**fields):
@@ -24,7 +24,8 @@ def rewritten(**fields):
         ("nyl reconcile -e prod --source v1 --no-destroy", ROLLBACK),
         ("nyl reconcile -e prod --unit db --approve db=1", f"{ROLLBACK} --approve db=1"),
         ("nyl reconcile -e prod --leaving --allow-teardown-of db", f"{ROLLBACK} --allow-teardown-of db"),
-        ("nyl plan -e prod --unit db", "nyl rollback -e prod --revision v1 --dry-run"),
+        ("nyl plan -e prod --unit db", "nyl rollback -e prod --revision v1..v2 --dry-run"),
+        ("nyl rollback -e prod --revision v1", "nyl rollback -e prod --revision v1 --yes"),
         ("nyl reconcile -e dev", None),
         ("nyl reconcile -e prod --unit db --reapply --source v1", None),
         ("nyl hold -e prod --unit db", None),
@@ -37,11 +38,11 @@ def test_a_fix_keeps_only_its_permissions(line, expected):
 
 def test_an_overtaken_rollback_is_started_again_instead_of_its_jobs():
     (error,) = rewritten(diagnostics=overtaken_error("prod", "v2", "v3").diagnostics).diagnostics
-    assert f"run `{ROLLBACK}` and review" in error.fix
+    assert "run `nyl rollback -e prod --revision v1 --yes` and review" in error.fix
 
 
 def test_a_failed_rollback_leads_to_the_last_complete_deployment():
     steps = (parse_command("nyl reconcile -e prod --source v0"),)
     section = rewritten(incident=Incident("v1", Deployment("v0", Instant(0)), rollback=steps))
-    assert section.incident.rollback[0].line == ROLLBACK.replace("v1", "v0")
+    assert section.incident.rollback[0].line == ROLLBACK.replace("v1..v2", "v0..v1")
     assert rewritten(incident=Incident("v1")).incident == Incident("v1")

@@ -12,7 +12,7 @@ from nyl.report.markdown.workflow_hints import workflow_for
 CONTEXT = MarkdownContext(
     workflows={"nyl-operate": "https://example.com/nyl-operate.yml"},
     operations=frozenset({"hold", "rollback", "deploy"}),
-    is_rollback=True,
+    rollback_range="abc..def",
 )
 DISK = [{"address": "aws_ebs_volume.disk", "action": "delete"}]
 STATELESS = [{"address": "aws_instance.web", "action": "update"}, {"address": "terraform_data.a", "action": "replace"}]
@@ -20,10 +20,10 @@ VOLUME = {"resource": "pvc", "namespace": "web", "name": "uploads"}
 CLAIM = [{"address": "PersistentVolumeClaim web/uploads", "action": "delete", "volume": VOLUME}]
 
 
-def steps(unit, planned=()):
+def steps(unit, planned=(), context=CONTEXT):
     units = {"app": {"result": "awaiting-approval", **unit}}
     plans = {"app": {"action": "await-approval", "changeDigest": "sha256:1", "resources": planned}}
-    return result_steps("prod", {"source": "abc", "units": units}, list(waiting_units(units, plans)), CONTEXT, plans)
+    return result_steps("prod", {"source": "abc", "units": units}, list(waiting_units(units, plans)), context, plans)
 
 
 @pytest.mark.parametrize(
@@ -51,12 +51,14 @@ def test_a_hold_is_offered_only_to_keep_the_resources_of_a_working_unit(unit, pl
 )
 def test_the_way_to_keep_a_volume_precedes_its_approval(unit, planned):
     _, _, rest = steps(unit, planned).partition("```sh\nkubectl -n web annotate pvc uploads ")
-    assert "`operation: rollback`, `environment: prod`, `revision: abc`, `id: app=sha256:1`" in rest
+    assert "`operation: rollback`, `environment: prod`, `revision: abc..def`, `id: app=sha256:1`" in rest
 
 
-def test_one_warning_about_a_released_fix_precedes_the_forms():
-    before, after = steps({"cause": "destructive", "changeDigest": "sha256:1"}).split("once a fix has been released")
-    assert ("`operation: " in before, after.count("`operation: rollback`")) == (False, 2)
+def test_only_forms_that_cannot_expire_follow_a_warning_about_a_released_fix():
+    unit = {"cause": "destructive", "changeDigest": "sha256:1"}
+    assert "once a fix has been released" not in steps(unit)
+    before, after = steps(unit, context=replace(CONTEXT, rollback_range="")).split("once a fix has been released")
+    assert ("`operation: " in before, after.count("`operation: deploy`")) == (False, 2)
 
 
 def test_the_hold_form_has_the_reason_that_identifies_a_rollback():
@@ -66,7 +68,9 @@ def test_the_hold_form_has_the_reason_that_identifies_a_rollback():
 def test_a_plan_that_may_vary_gets_a_complete_form_with_its_outline():
     text = steps({"cause": "outside-plan", "changeDigest": "sha256:1", "outlineDigest": "sha256:2"})
     _, _, rest = text.partition("If a value differs in each job")
-    assert "`operation: rollback`, `environment: prod`, `revision: abc`, `id: app=sha256:2`, `reason: <text>`" in rest
+    assert (
+        "`operation: rollback`, `environment: prod`, `revision: abc..def`, `id: app=sha256:2`, `reason: <text>`" in rest
+    )
 
 
 @pytest.mark.parametrize(("digest", "is_explained"), [("<digest>", True), ("sha256:1", False)])

@@ -104,8 +104,9 @@ def test_a_retry_continues_the_rollback_of_a_promotion(promoted: World) -> None:
     good = deploy(promoted, "v1")
     deploy(promoted, "v2", fails=True)
     promoted.nyl("promote", pipeline.PATH, "--revision", good, "--reason", "rollback")
-    assert retry_on_terminal(promoted).endswith("Run `nyl rollback -e prod` to continue the rollback.")
-    promoted.nyl("rollback", "-e", "prod", "--yes")
+    step = f"rollback -e prod --revision ..{promoted.git('rev-parse', 'HEAD')[:12]}"
+    assert retry_on_terminal(promoted).endswith(f"Run `nyl {step}` to continue the rollback.")
+    promoted.nyl(*step.split(), "--yes")
     assert live(promoted) == ["v1", "v1"]
 
 
@@ -113,10 +114,10 @@ def test_a_retry_continues_the_rollback_of_a_promotion(promoted: World) -> None:
 @pytest.mark.parametrize("idempotent", [True, False])
 def test_a_failed_run_offers_a_rollback_that_succeeds(following: World, idempotent: bool) -> None:
     good = deploy(following, "v1", idempotent=idempotent)
-    commit_version(following, "v2", fails=True, idempotent=idempotent)
+    bad = commit_version(following, "v2", fails=True, idempotent=idempotent)
     shown = run_script("nyl reconcile -e prod # exits 3", following.project, following.environ)
     steps = shown.split("run:\n")[1].split("Then fix")[0].strip()
-    assert steps.endswith(f"nyl rollback -e prod --revision {good}")
+    assert steps.endswith(f"nyl rollback -e prod --revision {good}..{bad[:12]}")
     assert incident(following)["rollback"][-1].startswith("nyl reconcile")
     for step in f"{steps} --yes".split("&&"):
         following.nyl(*step.split()[1:])
@@ -149,7 +150,7 @@ def test_a_retry_continues_a_rollback_with_source(following: World) -> None:
     deploy(following, "v2", fails=True)
     assert "If you are rolling back" in retry_on_terminal(following)
     following.reconcile("-e", "prod", "--source", older, exits=3)
-    assert f"`nyl rollback -e prod --revision {older}`" in retry_on_terminal(following)
+    assert f"`nyl rollback -e prod --revision {older}..{older[:12]}`" in retry_on_terminal(following)
 
 
 @pytest.mark.long

@@ -104,7 +104,8 @@ class People:
     def _revision(self, form: dict[str, str]) -> Commit:
         """Return the form's commit. For a placeholder, the team enters the tip."""
         tip = self.project.tip
-        return self.project.find(form.get("revision", tip.sha)) or tip
+        restored, _, _ = form.get("revision", tip.sha).partition("..")
+        return self.project.find(restored) or tip
 
     def _commit(self, parent: str, change: str) -> str:
         number = next(self._numbers)
@@ -133,7 +134,7 @@ class People:
 
     def _dispatch(self, workflow: str, form: dict[str, str], advice: str = "", *, is_repair: bool = False) -> None:
         commit = self._revision(form)
-        if "revision" in form:
+        if "revision" in form and ".." not in form["revision"]:
             form = form | {"revision": commit.sha}
         if form.get("unit", "").startswith("<"):
             form = form | {"unit": "app"}  # No other unit has a secret.
