@@ -76,7 +76,7 @@ def stopped_by(reviewed, fresh):
 
 def similar_plans(random):
     """Return a plan, and one that differs in the key, action, attribute or value of one resource."""
-    choices = (WORDS, ACTIONS, WORDS, WORDS)
+    choices = ((*WORDS, "web", "api"), ACTIONS, (*WORDS, "size", "zone"), WORDS)
     first = [list(map(random.choice, choices)) for _ in range(random.randint(1, 2))]
     edited = list(first[0])
     part = random.randrange(len(choices))
@@ -90,7 +90,7 @@ def test_a_change_that_would_wait_without_masking_still_waits(kind):
     random = Random(kind)
     for _ in range(200):
         plans = similar_plans(random)
-        sources = random.choices(SOURCES, k=2)
+        sources = random.choice([random.choices(SOURCES, k=2), ["secret"]])
         hidden = {word: random.choice(sources) for word in WORDS}
         plain = [published(*plan, hidden={}) for plan in plans]
         reviewed, fresh = (published(*plan, hidden=hidden, kind=kind) for plan in plans)
@@ -113,6 +113,10 @@ def test_a_masked_address_in_an_earlier_release_s_review_needs_its_digest():
     old = (ResourceChange('disk.data["***"]', ResourceAction.DELETE),)
     assert check_change(fresh, Permission(consents=(Consent(resources=old),), destruction_needs_showing=True))
     assert check_change(fresh, Permission(Ceiling(fresh.digest, old))) is None
+
+
+def test_a_reviewed_creation_does_not_cover_another_with_the_same_masked_address():
+    assert "plan" in stopped_by(*(published(entry(word, "create")) for word in WORDS[:2]))
 
 
 def test_a_bot_s_merge_approves_no_masked_deletion():
