@@ -42,9 +42,17 @@ def test_only_approved_and_reviewed_changes_are_applied(tmp_path: Path) -> None:
     assert re.findall(r"(?:Applying|Starting) (\w+)", output) == ["CREATE", "ALTER", "v1"]
 
 
+@pytest.mark.long
 def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
-    output = follow(tmp_path, "docs/guide/promotion.md")
-    assert re.findall(r"Deploying <h1>(\w+)</h1> to prod", output) == ["Apples"]
+    production = Step('python3 "$INFRA/prod.pyz"', "Serving v3\n")
+    redeploy = Step(
+        "nyl reconcile -e dev --unit deploy --reapply --reason Restart && nyl reconcile -e dev && nyl status -e dev",
+        "...\nAttestations: qa: pending\n...\n",
+    )
+    output = follow(tmp_path, "docs/guide/ship-a-service.md", "docs/guide/promotion.md", production, redeploy)
+    assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 6
+    assert output.count("dev/smoke: executed") == 7
+    assert output.count("prod/deploy: executed") == 4
 
 
 @pytest.mark.long
