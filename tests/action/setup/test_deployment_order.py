@@ -1,12 +1,15 @@
 """The order that `nyl init --github` and `nyl update github` print, and the stages that put production last."""
 
+import random
 import re
 
 import pytest
 
 from nyl.action.setup.deployment_order import DeploymentOrder
 from nyl.action.setup.workflows import write_first_stages
+from nyl.action.stages.stage_rules import earlier_environments
 from nyl.core.structs import replace
+from nyl.engine.model.references import reachable
 from nyl.project.github_settings import GitHubSettings
 from nyl.project.scaffold.workflow_check import github_files
 from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, RECONCILE_WORKFLOW
@@ -31,6 +34,8 @@ def order(world, names, lines=DEFAULT, **producers):
         ("stg pre-prod prd eu-prod", DEFAULT, "stg, then pre-prod, then eu-prod + prd"),
         ("stg pre-prd prd", DEFAULT, "pre-prd + stg, then prd"),
         ("qa prd-canary prd", ("prd-canary", "*"), "prd-canary, then qa, then prd"),
+        ("prod-test prod-stage prod-preview prod", DEFAULT, "prod-preview + prod-stage + prod-test, then prod"),
+        ("int stg prd-int", DEFAULT, "int + stg, then prd-int"),
         ("live-dev stg live", DEFAULT, "live-dev, then stg, then live"),
         ("dev qa prd", ("dev",), "dev, then qa, then prd"),
         ("qa prd backup", ("*", "backup"), "qa, then backup, then prd"),
@@ -49,6 +54,8 @@ def test_the_suggested_stages_end_with_production(world, names, lines, expected)
     [
         ("dev staging prod eu-prod", DEFAULT),
         ("dev prd", DEFAULT),
+        ("shop-staging shop-prod integration-staging integration-prod", DEFAULT),
+        ("staging production production-int", DEFAULT),
         ("stg pre-prod", DEFAULT),
         ("qa live-events", ("live-events", "*")),
         ("pre-prod prod", ("*", "pre-prod prod")),
@@ -57,6 +64,44 @@ def test_the_suggested_stages_end_with_production(world, names, lines, expected)
 )
 def test_usual_names_and_listed_environments_need_no_change(world, names, lines):
     assert not order(world, names, lines).early_production()
+
+
+def initialized(current):
+    return current.production_last() if current.early_production() else current
+
+
+@pytest.mark.parametrize(
+    ("names", "readers", "expected"),
+    [
+        ("dev stg prd shared-prd sandbox", {"shared-prd": "dev stg prd"}, "shared-prd, dev, sandbox + stg, prd"),
+        ("dev stg live dns-live", {"dns-live": "dev stg live"}, "dns-live, dev, stg, live"),
+        ("stg prod shared-prod", {"shared-prod": "stg prod"}, "shared-prod, stg, prod"),
+        ("stg prd monitoring", {"prd": "monitoring"}, "stg, prd, monitoring"),
+        ("stg prd-eu prd-us dr global", {"prd-eu": "dr global"}, "stg, prd-eu + prd-us, dr + global"),
+        ("stg prd demo", {"prd": "demo"}, "stg, prd, demo"),
+        ("stg prd demo shared-prd", {"shared-prd": "stg prd", "prd": "demo"}, "shared-prd, stg, prd, demo"),
+    ],
+)
+def test_only_production_that_test_environments_share_is_deployed_early(world, names, readers, expected):
+    producers = {name: {each for each in readers if name in readers[each].split()} for name in names.split()}
+    stages = initialized(order(world, names, **producers)).stages()
+    assert ", ".join(" + ".join(sorted(stage)) for stage in stages) == expected
+
+
+def test_production_waits_for_the_test_environments_unless_one_reads_it(world):
+    tests = {"dev", "shop-dev", "qa", "stg", "sandbox", "int", "pre-prod", "prod-test", "integration-staging"}
+    production = {"prod", "prd", "live", "prd-eu", "shared-prd", "shared-prod", "dns-live", "integration-prod"}
+    declared = order(world, " ".join([*tests, *production, "monitoring", "dr", "global"])).environments
+    for seed in range(400):
+        chance = random.Random(seed)
+        names = chance.sample(sorted(declared), chance.randint(3, 7))
+        reads = {name: {each for each in names[:index] if chance.random() < 0.25} for index, name in enumerate(names)}
+        result = initialized(DeploymentOrder(DEFAULT, {name: declared[name] for name in names}, reads))
+        awaited = tests.intersection(names)
+        shared = {each for name in awaited for each in reachable(name, reads.get)}
+        for name in production.intersection(names) - shared:
+            assert awaited.issubset(earlier_environments(name, result.stages())), (name, reads)
+        assert not result.early_production(), reads
 
 
 def test_a_later_region_is_placed_by_a_pattern_or_reported(world):
