@@ -79,7 +79,7 @@ def required_version(kind: str, spec: Mapping[str, Any], folder: str, read: Read
     """Return the version that a unit of the project in `folder` requires, or ''. The spec need not be valid."""
     if "version" in spec:
         return str(spec["version"])
-    directory = _module_directory(spec, folder)
+    directory = module_directory(spec, folder)
     if directory is None:
         return ""
     file = module_version(kind, files_in(directory), read) or nearest_version_file(kind, directory, read)
@@ -91,7 +91,7 @@ def accepted_versions(
 ) -> VersionRange:
     """Return the releases that a unit's module and the local modules that it calls accept."""
     accepted = _RELEASES[kind]
-    root = _module_directory(spec, folder)
+    root = module_directory(spec, folder)
     directories = [] if root is None else [root]
     for directory in directories:  # grows with each module that is called
         paths = _loaded_files(kind, files_in(directory))
@@ -106,7 +106,7 @@ def accepted_versions(
     return accepted
 
 
-def _module_directory(spec: Mapping[str, Any], folder: str) -> str | None:
+def module_directory(spec: Mapping[str, Any], folder: str) -> str | None:
     """Return the directory of a unit's module, or None if it is in another repository."""
     source = spec.get("source")
     if not isinstance(source, Mapping) or source.keys() & {"repository", "repositoryRef"}:

@@ -16,6 +16,7 @@ from msgspec import Struct
 from nyl._moved import offer_released_names
 from nyl.core.diagnostics import Location
 from nyl.core.structs import replace
+from nyl.project.files.version_managers import MISE_FILES
 from nyl.project.units import REFERENCE_KEYS
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.syntax import SYNTAX_ERROR, Expression, Format, HclBlock
@@ -27,17 +28,7 @@ _VERSION_FILES = {
     "tofu": (".opentofu-version",),
     "terragrunt": (".terragrunt-version",),
 }
-_SHARED_VERSION_FILES = (
-    ".tool-versions",
-    "mise.toml",
-    ".mise.toml",
-    "mise/config.toml",
-    ".mise/config.toml",
-    ".config/mise.toml",
-    ".config/mise/config.toml",
-    ".prototools",
-    "aqua.yaml",
-)
+_SHARED_VERSION_FILES = (".tool-versions", *MISE_FILES, ".prototools", "aqua.yaml")
 _TOOL_ENTRY = re.compile(
     rb"""^[ \t-]*(?:name: *|\[?tools\.)?["']?(?:[\w:/-]*[:/])?(?:open)?(terraform|tofu)["'\s=@\]]""", re.MULTILINE
 )
