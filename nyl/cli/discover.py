@@ -97,6 +97,7 @@ def _open_project(directory: Path) -> "Workspace":
 
 
 def _text(report: "Report") -> str:
+    from nyl.core.manual import MAKEFILES
     from nyl.core.text import counted
 
     details = report.details
@@ -108,6 +109,8 @@ def _text(report: "Report") -> str:
         return f"No new root modules found. Skipped modules: {skipped}.\n"
     disabled = sum(any(env["status"] == "disabled" for env in unit["environments"]) for unit in units)
     summary = f"{counted(len(units), 'unit')}, {disabled} disabled until reviewed. Skipped modules: {skipped}."
+    if disabled:
+        summary += f"\nIf a Makefile or script runs Terraform, copy its arguments to the disabled units:\n  {MAKEFILES}"
     if not written:
         documents = "".join(f"---\n# {unit['file']}\n{unit['yaml']}" for unit in units)
         planned = "".join(f"Would create {env['file']}.\n" for env in details["newEnvironments"])

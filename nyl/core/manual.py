@@ -1,5 +1,6 @@
 """Sections of the manual that messages refer to."""
 
+MAKEFILES = "docs/getting-started/adopting.md#if-a-makefile-or-script-runs-terraform"
 MOVE_OR_REWRITE = "docs/operations/move-or-rewrite.md"
 REJECTED_STATE = "docs/guide/terraform-problems.md#the-backend-rejected-terraforms-state"
 OUTAGE = "docs/operations/outage.md"

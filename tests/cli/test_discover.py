@@ -6,11 +6,15 @@ from typing import Any
 import pytest
 import yaml
 
+from nyl.action.setup.missing_plans import missing_plan_warnings
+from nyl.core.manual import MAKEFILES
 from nyl.core.text import is_name
 from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW
 from nyl.units.admission import requested_variables
 from nyl.units.terraform.discovery import unit_names
+from tests.engine.projects import workspace
 from tests.support.editors import schema_errors
+from tests.support.tools import terraform
 from tests.support.worlds.world import World
 
 RESOURCE = 'resource "aws_vpc" "main" {}\n'
@@ -461,3 +465,45 @@ def test_a_module_without_an_environment_can_be_assigned_as_printed(world: World
     others = world.nyl("discover", "--write")
     assert "default" not in others.stdout + others.stderr
     assert "prod" in (world.root / "units/dns.yaml").read_text()
+
+
+@pytest.mark.slow
+def test_a_later_environment_needs_its_own_variable_file_once_it_is_enabled(world: World) -> None:
+    world.write("app/main.tf", root("app") + WORKSPACE)
+    for name in ("dev", "dev_eu", "prod"):
+        world.write(f"app/{name}.tfvars", "")
+    text = discover(world, "--workspace", "{{ environment.metadata.name }}")["app"]["yaml"]
+    world.environment("qa").nyl("validate")
+
+    [error] = (
+        world.write("units/app.yaml", text.replace('"prod"]', '"prod", "qa"]')).report("validate", exits=1).diagnostics
+    )
+    assert "app/qa.tfvars" in error["message"]
+
+
+@pytest.mark.slow
+def test_a_disabled_unit_requests_its_variables_and_needs_only_the_advised_edit(world: World) -> None:
+    world.write("app/main.tf", root("app") + WORKSPACE + 'variable "key" {}\nvariable "size" {}\n')
+    world.write("app/dev.tfvars", "size = 1").write("app/prod.tfvars", "size = 2")
+    world.write(".github/workflows/deploy.yml", "env:\n  TF_VAR_key: ${{ secrets.KEY }}\n")
+    assert MAKEFILES in world.nyl("discover", "--write").stdout
+
+    text = (world.root / "units/app.yaml").read_text()
+    assert yaml.safe_load(text)["spec"]["env"] == {"optional": ["AWS_*", "TF_VAR_key"]}
+    assert "passthrough" not in text
+    [warning] = missing_plan_warnings(workspace(world).worktree)
+    assert warning.fix.endswith("then remove `false and` from `spec.enabled`")
+    assert not world.report("discover", "--write").json["details"]["written"]
+
+
+@pytest.mark.long
+def test_a_requested_variable_fails_without_a_value_and_yields_to_a_variable_file(world: World) -> None:
+    world.environ["PATH"] = f"{terraform().parent}:{world.environ['PATH']}"
+    backend = f'terraform {{\n backend "local" {{ workspace_dir = "{world.tmp}/states" }}\n}}\n'
+    module = 'variable "size" {}\nresource "terraform_data" "a" { input = var.size }\n'
+    text = discover(world.environment().write("app/main.tf", backend + module))["app"]["yaml"]
+    world.write("units/app.yaml", text.replace("enabled: false", "enabled: true")).initialise()
+    assert "No value for required variable" in world.plan(exits=None).stdout
+
+    world.write("app/terraform.tfvars", 'size = "from-file"').commit()
+    assert "from-file" in world.plan(environ={"TF_VAR_size": "exported"}).stdout

@@ -6,6 +6,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, Problems, Severity
 from nyl.core.manual import TREE_DIFFS
 from nyl.core.text import enumerated
+from nyl.engine.rules.enabled_edits import enabled_value, enabling_edit, intended_environments
 from nyl.project.loading.discovery import Project
 from nyl.project.units import PUBLICATION_KIND
 
@@ -28,10 +29,14 @@ def missing_plan_warnings(project: Project) -> Iterator[Diagnostic]:
         return
     selected = [unit for environment in project.environments.values() for unit in project.selected(environment)]
     if selected:
+        unit = selected[0]
+        value = enabled_value(project.spec_text(unit))
+        selecting = [name for name, environment in project.environments.items() if environment.selects(unit.labels)]
+        edit = enabling_edit(value, intended_environments(value, "", selecting))
         yield _warning(
             "Pull requests will have no plan, because every unit is disabled.",
-            "complete a unit's spec, following any comments in its file, and set `spec.enabled` to true",
-            selected[0].location,
+            f"complete the spec of {unit.name}, following any comments in its file, then {edit}",
+            unit.location,
         )
     elif project.units or not targets:
         yield _warning(

@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from nyl.core.yaml.io import dump
-from nyl.engine.discovery.units import ENVIRONMENT_NAME, ProposedUnit, TargetEnvironments, address
+from nyl.engine.discovery.fallbacks import as_template, exceptions, fallback
+from nyl.engine.discovery.units import ProposedUnit, TargetEnvironments, address
 from nyl.project.resources import UNITS
 from nyl.units.terraform.discovery import AdoptionProblem
 
@@ -18,6 +19,8 @@ _ENABLED = re.compile(rf"(?m)^  enabled: (?:'\{{\{{ \({_CONDITION}\) \| native \
 _WORD = re.compile(r"(?:`[^`]*`|\S)+")
 """Text in backticks counts as one word, so that it can be pasted."""
 _COMMENT_WIDTH = 118
+_ANY_OTHER = "*"
+"""Stands for the environments of the last branch."""
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
@@ -30,7 +33,8 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
     specs = {next(iter(each.instances)): _spec(each) for each in units}
-    text += fields_yaml(specs)
+    # An unrestricted unit has one spec, which is already meant for every environment.
+    text += fields_yaml(specs, "" if placement.restricted_to else None)
     if placement.restricted_to is None:
         return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
     selected = {name: each.enabled for each in units if each.is_selected for name in each.instances}
@@ -95,21 +99,31 @@ def _dependency(producer: str) -> dict[str, Any]:
     return {"unit": target.unit, **({"environment": target.environment} if target.environment else {})}
 
 
-def _field(field: str, values: Mapping[str, Any]) -> str:
-    """Return a field as a constant, as a template of the environment's name, or with one branch for each value.
-
-    Branches are placed inside the field, because a repeated key would be invalid YAML before templating.
-    """
+def _field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
+    """Return a field as a constant, as a template of the environment's name, or with one branch for each value."""
+    if parent is not None and (template := fallback(parent + field, values)):
+        # Jinja does not render a placeholder inside a literal, so those values all keep their branch.
+        needs_literals = isinstance(template, str) and not all(map(_is_inline, values.values()))
+        conditional_values = values if needs_literals else exceptions(template, values)
+        return _branched_field(field, {**conditional_values, _ANY_OTHER: template}, None)
     first = next(iter(values.values()))
     if all(value == first for value in values.values()):
         return _lines(field, first)
     for name, value in values.items():
-        template = _substitute(value, rf"(?<![A-Za-z0-9]){name}(?![A-Za-z0-9])", ENVIRONMENT_NAME)
-        if all(_substitute(template, re.escape(ENVIRONMENT_NAME), other) == values[other] for other in values):
+        template = as_template(value, name)
+        if not exceptions(template, values):
             return _lines(field, template)
+    return _branched_field(field, values, parent)
+
+
+def _branched_field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
+    """Place the branches inside the field, because a repeated key would be invalid YAML before templating."""
+    if values.keys() == {_ANY_OTHER}:
+        return _lines(field, values[_ANY_OTHER])
     key = dump({field: 0}).removesuffix(" 0\n")
     if all(value and isinstance(value, Mapping) for value in values.values()):
-        return f"{key}\n{fields_yaml(values)}"
+        nested = None if parent is None else f"{parent}{field}."
+        return f"{key}\n{fields_yaml(values, nested)}"
     if all(value and isinstance(value, list) for value in values.values()):
         items = {name: dump(value) for name, value in values.items()}
         return f"{key}\n" + _branches(items, "# {% ", " %}\n")
@@ -120,12 +134,15 @@ def _field(field: str, values: Mapping[str, Any]) -> str:
     return f"{key} {_native(choices + last)}\n"
 
 
-def fields_yaml(mappings: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return one indented template that renders to each environment's mapping."""
+def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], parent: str | None = "") -> str:
+    """Return one indented template that renders to each environment's mapping.
+
+    `parent` is the mappings' path in the spec, such as `source.`. With None, no field gets a `fallback`.
+    """
     text = ""
     for field in dict.fromkeys(field for mapping in mappings.values() for field in mapping):
         values = {name: mapping[field] for name, mapping in mappings.items() if field in mapping}
-        lines = _field(field, values)
+        lines = _field(field, values, parent)
         if len(values) < len(mappings):
             lines = f"# {{% if {_is_in(list(values))} %}}\n{lines}# {{% endif %}}\n"
         text += lines
@@ -177,14 +194,6 @@ def _template(text: str) -> str:
 
 def _native(expression: str) -> str:
     return f"'{{{{ ({expression}) | native }}}}'"
-
-
-def _substitute(value: Any, pattern: str, replacement: str) -> Any:
-    if isinstance(value, Mapping):
-        return {key: _substitute(item, pattern, replacement) for key, item in value.items()}
-    if isinstance(value, list):
-        return [_substitute(item, pattern, replacement) for item in value]
-    return re.sub(pattern, replacement, value) if isinstance(value, str) else value
 
 
 def _is_in(environments: Sequence[str]) -> str:

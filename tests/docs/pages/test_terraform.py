@@ -1,6 +1,7 @@
 """Follow the pages on Terraform, Terragrunt and policies."""
 
 import re
+from itertools import dropwhile, takewhile
 from pathlib import Path
 
 import pytest
@@ -8,11 +9,48 @@ import pytest
 from tests.support.manual import Step, follow, steps
 from tests.support.tools import terraform, tool
 
+ADOPTING = "docs/getting-started/adopting.md"
+MAKEFILE_MODULE = """
+git init -q -b main && echo .terraform/ > .gitignore && mkdir -p infra/vars
+echo "workspace_dir = \\"$(mktemp -d)\\"" > infra/backend.hcl
+cat > infra/main.tf <<END
+terraform {
+  backend "local" {}
+}
+variable "host" { default = "" }
+variable "replicas" { default = 0 }
+resource "terraform_data" "shop" { input = [var.host, var.replicas, terraform.workspace] }
+END
+terraform -chdir=infra init -backend-config=backend.hcl
+for name in dev prod; do
+  echo "host = \\"$name.example.com\\"" > infra/vars/$name.tfvars
+  terraform -chdir=infra workspace new shop-$name
+  echo yes | make apply ENV=$name
+done
+nyl discover --kind Terraform --write
+"""
+
+
+def precedes_makefile(step: Step) -> bool:
+    return not step.script.endswith("> Makefile")
+
+
+@pytest.mark.long
+def test_the_handwritten_unit_plans_no_changes_after_the_makefiles_apply(tmp_path: Path) -> None:
+    terraform()
+    makefile, *section = dropwhile(precedes_makefile, steps(ADOPTING))
+    commit = Step("nyl validate && git add -A && git commit -qm 'Add nyl'")
+    plans = [
+        Step(f"nyl state init -e {name} && nyl plan -e {name}", "...\nIts plan has no changes.\n...")
+        for name in ("dev", "prod")
+    ]
+    assert "disabled units" in follow(tmp_path, makefile, Step(MAKEFILE_MODULE), *section, commit, *plans)
+
 
 @pytest.mark.long
 def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
     terraform()
-    sample, *adoption = steps("docs/getting-started/adopting.md")
+    sample, *adoption = takewhile(precedes_makefile, steps(ADOPTING))
     keep, compare = Step("cp ../*/app.tfstate ../before"), Step("cmp ../*/app.tfstate ../before")
     output = follow(tmp_path, sample, keep, *adoption, compare)
     assert re.search(r"app +Terraform +executed", output)

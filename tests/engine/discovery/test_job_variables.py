@@ -104,8 +104,27 @@ def test_a_literal_value_is_never_repeated() -> None:
 
 def test_a_required_variable_that_a_job_sets_is_reported_once() -> None:
     tree = tree_of({"app/main.tf": 'variable "user" {}\nvariable "tag" {}\n', WORKFLOW: SECRET})
-    [review] = review_unset_variables(job_variables(tree, RootDeployment("app")), RootModule(tree, "app", "tofu", {}))
+    found = job_variables(tree, RootDeployment("app"))
+    [review] = review_unset_variables(found, RootModule(tree, "app", "tofu", {}), {})
     assert review.problem == "Required variables have no value in the repository: tag."
+
+
+@pytest.mark.parametrize("optional", [[], ["TF_VAR_tag"]])
+def test_only_an_unlisted_variable_gets_the_advice_to_list_it(optional: list[str]) -> None:
+    root = RootModule(tree_of({"app/main.tf": 'variable "tag" {}'}), "app", "tofu", {})
+    [review] = review_unset_variables([], root, {"env": {"optional": optional}})
+    assert "github.secrets" in review.fix
+    assert ("spec.env.optional" in review.fix) != bool(optional)
+
+
+@pytest.mark.parametrize("block", ["cloud", 'backend "remote"'])
+def test_hcp_terraform_gets_one_review_instead_of_a_list_of_variables(block: str) -> None:
+    tree = tree_of({"app/main.tf": f'terraform {{\n {block} {{}}\n}}\nvariable "tag" {{}}'})
+    root = RootModule(tree, "app", "terraform", {})
+    [review] = [*review_requirements(root), *review_unset_variables([], root, {})]
+    assert "VCS connection" in review.fix
+    assert ("cloud block" in review.fix) == (block != "cloud")
+    assert root.unset_variables == ["tag"]
 
 
 def test_a_remote_module_may_declare_any_variable_that_the_unit_lacks() -> None:

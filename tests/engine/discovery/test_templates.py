@@ -12,6 +12,11 @@ from nyl.units.terraform.discovery import AdoptionProblem, RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 
+def rendered(text: str, environment: str) -> Any:
+    templates = Templates({"environment": {"metadata": {"name": environment}}})
+    return yaml.safe_load(templates.render(TemplateText(text, "a.yaml", 1, "unit a", "a")))["spec"]
+
+
 @pytest.mark.parametrize(
     "values",
     [
@@ -30,8 +35,36 @@ def test_different_values_become_one_template_that_is_valid_yaml(values: list[An
     assert list(yaml.safe_load(text)["spec"]) == ["field"]
     assert text.count("field:") == 1
     for name, spec in specs.items():
-        templates = Templates({"environment": {"metadata": {"name": name}}})
-        assert yaml.safe_load(templates.render(TemplateText(text, "a.yaml", 1, "unit a", "a")))["spec"] == spec
+        assert rendered(text, name) == spec
+
+
+MISSING = "set-this-path-for-qa"
+
+
+@pytest.mark.parametrize(
+    ("field", "values", "expected"),
+    [
+        ("varFiles", {"dev": ["dev.tfvars"], "dev-eu": ["dev_eu.tfvars"], "prod": ["prod.tfvars"]}, ["qa.tfvars"]),
+        ("varFiles", {"dev": ["all", "development"], "prod": ["all", "prod"]}, ["all", "qa"]),
+        ("varFiles", {"dev": ["dev-tools/all", "dev"], "prod": ["dev-tools/all", "prod"]}, ["dev-tools/all", "qa"]),
+        ("varFiles", {"prod-eu": ["prod", "prod-eu"], "prod-us": ["prod", "prod-us"]}, [MISSING]),
+        ("varFiles", {"dev": ["dev"], "prod-eu": ["prod", "prod-eu"], "prod-us": ["prod", "prod-us"]}, ["qa"]),
+        ("varFiles", {"dev": ["small"], "prod": ["large", "prod"]}, [MISSING]),
+        ("varFiles", {"prod": ["prod.tfvars"]}, ["qa.tfvars"]),
+        ("varFiles", {"prod": ["common.tfvars"]}, ["common.tfvars"]),
+        ("backendFiles", {"prod": ["production.hcl"]}, [MISSING]),
+        ("source", {"dev": {"path": "Dev/app"}, "prod": {"path": "prod/app"}}, {"path": "qa/app"}),
+        ("source", {"dev": {"path": "Dev"}, "prod": {"path": "Prod"}}, {"path": MISSING}),
+        ("workspace", {"dev": "blue", "prod": "green"}, "qa"),
+        ("workspace", {"dev": "app-dev", "prod": "app"}, "app-qa"),
+        ("variables", {"dev": {"workspace": 1}, "prod": {"workspace": 2}}, {"workspace": 2}),
+    ],
+)
+def test_a_later_environment_gets_no_file_or_workspace_of_another(
+    field: str, values: dict[str, Any], expected: Any
+) -> None:
+    text = "spec:\n" + fields_yaml({name: {field: value} for name, value in values.items()})
+    assert {name: rendered(text, name)[field] for name in (*values, "qa")} == {**values, "qa": expected}
 
 
 def test_an_environment_is_added_to_the_enabled_line_of_an_earlier_release() -> None:
