@@ -17,6 +17,12 @@ TOFU_SETTINGS = {"GOGC": "off", "GOMAXPROCS": "1", "TF_DISABLE_PLUGIN_TLS": "1"}
 """These halve the CPU of a short command, which otherwise generates certificates to connect to each provider."""
 
 _ROOT = 'terraform {\n  backend "local" {}\n}\nvariable "cloud" {}\n'
+_SMOKE_TEST = """\
+result=pass
+if grep -q flaky app/version && mkdir "$1/tested-$(cat app/version)" 2>/dev/null; then result=fail; fi
+echo $result > "$1/smoke"
+printf '{"works": "%s"}' $result > "$NYL_ATTESTATIONS"
+"""
 
 
 def docs(world: World, number: int) -> None:
@@ -40,6 +46,16 @@ def release(world: World, number: int) -> None:
 def failing(world: World, number: int) -> None:
     """Release a version whose script fails in `prod` after the version has gone live."""
     world.write("app/version", f"v{number}-failing\n")
+
+
+def flaky(world: World, number: int) -> None:
+    """Release a version whose smoke test fails in each environment until it is repeated."""
+    world.write("app/version", f"v{number}-flaky\n")
+    cloud = f"{world.tmp}/cloud/{ENVIRONMENT}"
+    test = ["sh", "-c", _SMOKE_TEST, "smoke", cloud]
+    spec = {"command": test, "verify": test, "files": ["app/version"], "attestations": [{"name": "works"}]}
+    spec |= {"idempotent": True, "dependsOn": [{"unit": "app", "rerun": True}]}
+    world.write("units/smoke.yaml", resource("units.gitops.nyl/v1", "Command", "smoke", spec))
 
 
 def patch(world: World, number: int) -> None:
@@ -110,6 +126,7 @@ WEIGHTS = {
     label: 2,
     release: 6,
     failing: 2,
+    flaky: 2,
     rotate: 1,
     add: 1.5,
     zone: 1,

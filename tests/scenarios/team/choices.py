@@ -10,11 +10,16 @@ from tests.scenarios.team.scheduler import State
 from tests.scenarios.team.team import Team
 
 _FIXES = {"app": "ship:release", "migration": "ship:migrate"}
+_AFTER_FLAKY_TEST = ("push:flaky", "push:release")
+_FLAKY_SHARE = 0.25
 
 
 def random_steps(team: Team, random: Random, length: int, *, wants_rollback: bool) -> Iterator[str]:
     """Yield `length` steps, and then an undo unless one has run. The caller takes each step before the next."""
-    for _ in range(length):
+    # Rollbacks come early, so few would otherwise return to a release with a repeated test.
+    opening = _AFTER_FLAKY_TEST if random.random() < _FLAKY_SHARE else ()
+    yield from opening[:length]
+    for _ in range(length - len(opening)):
         yield _random_step(team, random, wants_rollback=wants_rollback)
     if not team.oracle.exercised[Undo.RAN] and (environments := _undoable(team)):
         yield f"undo:{random.choice(environments)}"

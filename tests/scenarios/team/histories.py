@@ -66,6 +66,7 @@ NAMED = {
     "undone-volume": "promoted push:add promote undo:prod follow",
     "undone-hotfix": "promoted hotfix undo:prod",
     "refused-undo": "push:release reapply:dev undo:dev follow",
+    "undo-after-flaky-test": "promoted push:flaky push:release undo:dev",
     "late-undo": "push:release approve undo:prod push:release approve approve",
     "stalled-team": "pipelines push:remove:payments ship:release:search",
     "shared-run": "pipelines skip:failing:payments push:release:search push:docs",

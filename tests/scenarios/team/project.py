@@ -120,6 +120,10 @@ class Project(DeployedProject):
         files = (cloud / "app", cloud / PATCH, cloud / "database/role")
         return replace(read_resources(cloud, files), token=(cloud / "token").read_text().strip())
 
+    def has_failed_test(self, environment: str) -> bool:
+        result = self.cloud / environment / "smoke"
+        return result.exists() and result.read_text() == "fail\n"
+
     def change_manually(self, environment: str) -> None:
         state = self.cloud / environment / "store.tfstate"
         state.write_text(re.sub(r'"label\d+"', f'"{DRIFTED}"', state.read_text()))

@@ -29,6 +29,14 @@ class Team(People):
         oracle = Oracle(project.tip, {name: project.snapshot(name) for name in ENVIRONMENTS}, project.following)
         super().__init__(project, api, oracle, Runs(project, api, oracle, log))
 
+    def take(self, step: str) -> None:
+        """Take a step, and repeat any smoke test that has failed."""
+        super().take(step)
+        for environment in filter(self.project.has_failed_test, ENVIRONMENTS):
+            self.project.world.git("checkout", "--force", "--detach", self.project.tip.sha)
+            self.project.nyl("verify", "-e", environment, "--unit", "smoke")
+            self.oracle.exercised["a test passed when repeated"] += 1
+
     # Steps
 
     def reject(self) -> None:
