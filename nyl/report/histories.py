@@ -66,7 +66,9 @@ def lease_text(report: Report) -> str:
 
 
 def _worded(transition: PastTransition) -> PastTransition:
-    return replace(transition, results={unit: result_word(result) for unit, result in transition.results.items()})
+    operation = "rollback" if transition.rollback else transition.operation
+    results = {unit: result_word(result) for unit, result in transition.results.items()}
+    return replace(transition, operation=operation, results=results)
 
 
 def _results(transition: PastTransition, unit: str | None) -> str:

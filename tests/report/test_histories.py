@@ -29,3 +29,9 @@ def test_a_terminal_shows_only_the_commit_that_a_rollback_accepts():
     lines = history_text([transition], facts=Facts(Instant(0))).splitlines()
     assert [line.split()[0] for line in lines] == ["SOURCE", "11111111"]
     assert "2" * 12 in history_text([transition])
+
+
+def test_only_a_terminal_shows_a_reconcile_as_a_rollback():
+    transition = PastTransition(Instant(0), "reconcile", "Alice", None, None, "8400", {}, rollback=True)
+    assert "rollback" in history_text([transition], facts=Facts(Instant(0)))
+    assert "reconcile" in history_text([transition])

@@ -65,6 +65,8 @@ class PastTransition(Struct, frozen=True):
     """The `unit`, `name` and `result` that `nyl attest` recorded."""
     waived: Mapping[str, Sequence[str]] | None = None
     """Unit -> the failed policies that an approval of its plan waived."""
+    rollback: bool | None = None
+    """True if it promoted or deployed a rollback."""
 
 
 def initialize_state(workspace: Workspace, name: str, author: Identity | None) -> Report:
@@ -283,6 +285,7 @@ def _past_transition(entry: TransitionCommit) -> PastTransition:
         record.summary.get("sequence") or record.summary.get("appliedPromotionSequence"),
         record.summary.get("attestation"),
         record.waived or None,
+        record.summary.get("rollback") or None,
     )
 
 

@@ -18,7 +18,9 @@ def releases(*runs):
     history.snapshot = replace(history.snapshot, environment_record=record)
     for result, key in (run.split(":") for run in runs):
         documents = {PATHS.desired("web"): desired("web", key), PATHS.desired("db"): desired("db", None)}
-        receipts = {PATHS.observed("web"): observed("web", receipt=receipt(key) if key else None)}
+        receipts = {PATHS.observed("web"): observed("web", receipt=receipt(key))}
+        if result == "failed":
+            receipts = {}
         summary = {"units": {"web": {"result": result}}}
         history.write("reconcile", documents | {PATHS.environment: record}, receipts, summary, {SOURCE_COMMIT: "v1"})
     return PastReleases(DeploymentHistory(history.states, None, None))
@@ -29,7 +31,10 @@ def releases(*runs):
     [
         ("", False),
         ("executed:a", False),
+        ("failed:", False),
         ("failed: executed:a", False),
+        ("executed:a failed:b", False),
+        ("executed:a failed:a", True),
         ("executed:a executed:b current:b", False),
         ("executed:a executed:a current:a", True),
     ],
