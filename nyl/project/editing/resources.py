@@ -29,6 +29,10 @@ _COMMAND_HINTS = """\
   # files: [deploy.sh, 'src/**']
   # If running the command twice is harmless, let nyl retry it after a failure.
   # idempotent: true
+  # Apart from basic ones such as PATH, the command receives only the environment variables that it requests.
+  # env: {passthrough: [DATABASE_URL]}
+  # If the command migrates a database, make rollbacks skip it.
+  # forwardOnly: true
 """
 _MAX_FILE_NAME = 240
 """File systems allow 255 bytes, and a file is first written under a longer, temporary name."""
