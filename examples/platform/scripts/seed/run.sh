@@ -1,5 +1,6 @@
 #!/bin/sh
-# Simulates a migration by writing a table. NYL_INPUTS is a JSON file with the unit's values.
+# Replaces a table's rows, so a rollback can run it again. A schema migration would need `forwardOnly: true`.
+# NYL_INPUTS is a JSON file with the unit's values.
 set -eu
 read_value() { python3 -c 'import json, sys; print(json.load(open(sys.argv[1]))[sys.argv[2]])' "$NYL_INPUTS" "$1"; }
 folder=$(read_value stateDir)
