@@ -12,6 +12,8 @@ from msgspec import Struct
 from nyl.core.text import enumerated
 
 _AFTER_EVENTS = ("AfterCreate", "AfterUpdate")
+_OPTIONAL = "ActionOnFailureContinue"
+"""How Terraform 1.16 reports `on_failure = continue`. It turns such an action's error into a warning."""
 
 
 class _Invocation(Struct, frozen=True, order=True):
@@ -35,7 +37,9 @@ class ActionProgress:
 
     def note(self, kind: str, hook: Mapping[str, Any]) -> None:
         """Record a message of the type `kind`. Messages about other objects are ignored."""
-        if kind == "action_errored":
+        if kind == "action_errored" and hook.get("lifecycle", {}).get("on_failure") == _OPTIONAL:
+            self._completed.add(_reported_invocation(hook))
+        elif kind == "action_errored":
             self.errors[hook["action"]["addr"]] = hook["error"]
         elif kind == "action_start" and "lifecycle" in hook:
             self._started.add(_reported_invocation(hook))
