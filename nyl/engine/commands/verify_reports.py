@@ -369,8 +369,6 @@ def _next_action(drifted: DriftedUnit) -> str:
         return "it is not safe to run again, so the next nyl reconcile waits for an approval"
     on_terminal = "the next nyl reconcile executes it again, even for an unrelated commit"
     in_workflow = f"the next merge or promotion that deploys {drifted.environment} repairs it, even an unrelated one"
-    if drifted.has_plan:
-        in_workflow += ", but a deletion or replacement waits for an approval"
     return Sentence(Phrase(on_terminal, in_workflow=in_workflow))
 
 
