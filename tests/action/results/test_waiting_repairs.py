@@ -61,6 +61,15 @@ def test_only_a_stage_that_did_not_approve_the_repair_passes(inputs, passes):
     assert bool(tolerated_repairs(dataclasses.replace(STAGE, **inputs), reconciled(drifted()), Exit.WAITING)) is passes
 
 
+@pytest.mark.parametrize(
+    ("result", "passes"), [("current", False), ("retained", False), ("executed", True), ("removed", True)]
+)
+def test_an_approval_of_the_whole_plan_passes_only_if_it_deployed_a_unit(result, passes):
+    document = reconciled(drifted())
+    document["environments"]["dev"]["units"]["web"]["result"] = result
+    assert bool(tolerated_repairs(dataclasses.replace(STAGE, approve_plan=True), document, Exit.WAITING)) is passes
+
+
 def test_an_error_or_a_missing_report_fails_the_step():
     assert not tolerated_repairs(STAGE, reconciled(drifted()), Exit.ERROR)
     assert not tolerated_repairs(STAGE, None, Exit.WAITING)

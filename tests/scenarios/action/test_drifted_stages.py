@@ -65,18 +65,34 @@ def merge(github):
     return github.merge()
 
 
-@pytest.mark.tools
-@pytest.mark.long
-@pytest.mark.parametrize(("kind", "program"), [("OpenTofu", "tofu"), ("Terraform", "terraform")])
-def test_merges_pass_while_a_destructive_repair_waits_for_its_digest(world, github, kind, program):
+def server(world, kind="OpenTofu", program="tofu", **fields):
     tools.tool(program)
     live = f"{world.tmp}/{ENVIRONMENT}"
     spec = {"source": {"path": "db"}, "backend": {"path": f"{live}.tfstate"}, "variables": {"live": live}}
     spec["outputs"] = {"id": {"type": "string"}}
-    world.write("db/main.tf", MODULE).write("units/db.yaml", resource("units.gitops.nyl/v1", kind, "db", spec))
-    deploy_and_drift(consumer(world, "v1"))
+    world.write("db/main.tf", MODULE).write("units/db.yaml", resource("units.gitops.nyl/v1", kind, "db", spec | fields))
+    return world
+
+
+@pytest.mark.tools
+@pytest.mark.long
+def test_an_unrelated_merge_repairs_drift_with_a_routine_replacement(world, github):
+    deploy_and_drift(server(world, routineReplacements=["terraform_data"]))
     assert not github.dispatch("nyl-verify")
-    assert "a deletion or replacement waits for an approval" in github.api.issues[0].body
+    assert "waits for an approval" not in github.api.issues[0].body
+
+    world.write("README.md", "Unrelated\n")
+    assert merge(github), github.log
+    assert (world.tmp / "dev.destroyed").exists()
+
+
+@pytest.mark.tools
+@pytest.mark.long
+@pytest.mark.parametrize(("kind", "program"), [("OpenTofu", "tofu"), ("Terraform", "terraform")])
+def test_merges_pass_while_a_destructive_repair_waits_for_its_digest(world, github, kind, program):
+    deploy_and_drift(consumer(server(world, kind, program), "v1"))
+    assert not github.dispatch("nyl-verify")
+    assert "repairs it, even an unrelated one" in github.api.issues[0].body
 
     world.write("README.md", "Unrelated\n")
     assert merge(github), github.log
@@ -87,6 +103,7 @@ def test_merges_pass_while_a_destructive_repair_waits_for_its_digest(world, gith
     consumer(world, "v2")
     assert (merge(github), versions(world)) == (True, ["v2", "v2"]), github.log
     assert not github.dispatch("nyl-approve", environment="dev", digests="db=sha256:" + "0" * 64)
+    assert not github.dispatch("nyl-approve", environment="dev")
     assert not (world.tmp / "dev.destroyed").exists()
 
     assert github.dispatch("nyl-approve", environment="dev", digests=digest), github.log
@@ -101,6 +118,28 @@ def test_a_consumer_reaches_the_last_stage_and_the_drift_stays_recorded(world, g
     consumer(world, "v2")
     assert (merge(github), versions(world)) == (True, ["v2", "v2"]), github.log
     assert world.report("reconcile", "-e", "dev", exits=2).environment("dev")["onlyDriftWaits"] == ["db"]
+
+
+@pytest.mark.long
+def test_approving_a_manual_unit_passes_despite_other_drift(world, github):
+    deploy_and_drift(database(world), driftRepair="manual")
+    world.unit("migrate", approval="manual").commit()
+    github.dispatch("nyl-approve", environment="dev")
+    assert github.gates == ["dev", "prod"], github.log
+    assert github.dispatch("nyl-approve", environment="prod"), github.log
+    assert world.ran().count("migrate") == 2
+
+
+@pytest.mark.long
+def test_resuming_after_a_rollback_passes_despite_other_drift(world, github):
+    deploy_and_drift(consumer(database(world), "v1"), driftRepair="manual")
+    consumer(world, "v2").commit()
+    world.reconcile(exits=2)
+    world.reconcile("--source", "HEAD~", "--no-destroy", exits=2)
+    consumer(world, "v3").commit()
+    assert "pause" in world.plan(exits=None).environment()
+
+    assert (github.dispatch("nyl-approve", environment="dev"), versions(world)) == (True, ["v3", "v3"]), github.log
 
 
 @pytest.mark.long
