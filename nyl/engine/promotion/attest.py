@@ -25,6 +25,7 @@ from nyl.engine.promotion.states import SettledStates, scope_label
 from nyl.engine.rules.approvals import Approver, ApproverLookup
 from nyl.engine.rules.attempts import has_attempt
 from nyl.engine.rules.attestations import environment_names, merge_results
+from nyl.engine.rules.stages import unrecorded_commit_fix
 from nyl.engine.run.transaction import (
     Actor,
     DraftTransition,
@@ -313,18 +314,22 @@ def _check_revision(workspace: Workspace, snapshot: StateSnapshot, scope: str, t
     deployed = snapshot.environment_record.source_commit if snapshot.environment_record else "unknown"
     is_prefix = re.fullmatch("[0-9a-fA-F]{4,}", tested) and deployed.startswith(tested.lower())
     if not is_prefix and workspace.objects.resolve(tested) != deployed:
-        raise _stale(snapshot, scope, f"the recorded source commit is {deployed}, not {tested}")
+        record_it = unrecorded_commit_fix(workspace.worktree, snapshot.environment)
+        raise _stale(snapshot, scope, f"the recorded source commit is {deployed}, not {tested}", record_it)
     hold = snapshot.desired[scope].hold if scope else None
     if hold is not None and hold.pending is not None:
         raise _stale(snapshot, scope, "it is held at an earlier version")
 
 
-def _stale(snapshot: StateSnapshot, scope: str, problem: str) -> NylError:
+def _stale(snapshot: StateSnapshot, scope: str, problem: str, first_fix: str | None = None) -> NylError:
     environment = snapshot.environment
+    fix = Sentence("run ", command("reconcile", environment), ", then test and attest the deployed version")
+    if first_fix:
+        fix = Sentence(first_fix, "; otherwise, test and attest the deployed version")
     return NylError(
         Code.ATTESTATION_STALE,
         f"Cannot attest {f'unit {scope} of ' if scope else ''}{environment}: {problem}.",
-        Sentence("run ", command("reconcile", environment), ", then test and attest the deployed version"),
+        fix,
         environment=environment,
         unit=scope or None,
     )

@@ -30,6 +30,7 @@ from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledState, SettledStates, unsettled_reason
 from nyl.engine.promotion.values import available_values
 from nyl.engine.promotion.values import select_values as select_values
+from nyl.engine.rules.stages import unrecorded_commit_fix
 from nyl.engine.rules.versions import (
     FailedAttestation,
     Rejection,
@@ -403,6 +404,8 @@ def _no_evidence(search: Search) -> NylError:
         )
         in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
         fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
+        if search.stages and (record_it := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
+            fix = Sentence(record_it, "; otherwise, ", fix)
     else:
         newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
         message = f"Environment {source} has no completely deployed version{newer}."

@@ -35,6 +35,18 @@ def environment_pipelines(project: Project) -> dict[str, str]:
     return {name: found[0] for name, found in matches.items() if len(found) == 1}
 
 
+def unrecorded_commit_fix(project: Project, environment: str) -> str | None:
+    """Return how a promotion's source records a commit whose merge left out its pipeline, or None if no merge does."""
+    pipeline = environment_pipelines(project).get(environment)
+    is_source = any(path.from_environment == environment for path in project.promotion_paths.values())
+    if pipeline is None or not is_source or project.environments[environment].source.promotion_path:
+        return None
+    return (
+        f"a merge that changes no unit of {environment} is not recorded there; if this is the branch's newest commit, "
+        f"run the `nyl-reconcile` workflow with `pipelines: {pipeline}`, and try again"
+    )
+
+
 def stage_words(line: str) -> list[str]:
     """Split a line into its names, patterns and labels."""
     return line.partition("#")[0].replace(",", " ").split()

@@ -9,6 +9,7 @@ from nyl.action.pipelines.pipeline_rules import PipelineProgress, Stall, StallCa
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.requests import SourceChoice
+from nyl.engine.rules.stages import unrecorded_commit_fix
 from nyl.github.deployments import JobStatus
 from tests.engine.projects import initialised, reconciled, workspace
 from tests.support.actions.events import merge_group
@@ -181,6 +182,17 @@ def test_a_change_to_only_the_state_is_work_except_in_a_promotions_source(world,
     promote_from(world, source)
     api(world, **edit).commit()
     assert progress(world) == expected
+
+
+@pytest.mark.parametrize(
+    ("pipelines", "environment", "has_fix"), [('all = "*"', "a", True), ('all = "*"', "b", False), ("", "a", False)]
+)
+def test_only_a_promotions_source_in_a_pipeline_gets_the_step_that_records_a_commit(
+    world, pipelines, environment, has_fix
+):
+    promote_from(world, "a")
+    world.write("nyl.toml", f"[github.pipelines]\n{pipelines}\n")
+    assert bool(unrecorded_commit_fix(workspace(world).worktree, environment)) is has_fix
 
 
 def test_a_rollback_is_a_stall_only_until_its_release_is_reverted(world):

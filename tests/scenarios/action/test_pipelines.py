@@ -235,6 +235,26 @@ def test_a_promoted_platform_does_not_tie_the_teams_together(world, github):
 
 
 @pytest.mark.long
+def test_a_tag_that_changes_no_unit_is_attested_and_promoted_after_the_printed_step(world, github):
+    team_environment(world, "a", "staging", attestations=["qa"])
+    promoted_production(world, "a").nyl("update", "github")
+    world.commit()
+    world.nyl("reconcile", "--group", "staging")
+    world.write("CHANGELOG.md", "## 1.2\n").commit(push=False)
+    assert github.merge(), github.log
+    world.git("tag", "v1.2")
+    attest = ("attest", "-e", "a-staging", "--name", "qa", "--result", "pass", "--expect-revision", "v1.2")
+    promote = ("promote", "a", "--revision", "v1.2", "--reason", "Release")
+    for refused in (attest, promote):
+        assert "`nyl-reconcile` workflow with `pipelines: a`" in world.nyl(*refused, exits=2).stderr
+
+    assert (github.dispatch("nyl-reconcile", pipelines="a"), github.gates) == (True, ["a-staging"]), github.log
+
+    world.nyl(*attest)
+    world.nyl(*promote)
+
+
+@pytest.mark.long
 def test_any_merge_makes_up_for_a_promoted_platforms_lost_deployment(world, github):
     promote_platform(world)
     release(world, "platform", "v2").commit()
