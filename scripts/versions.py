@@ -12,6 +12,7 @@ COMMITS = {
     "0.7.0": "bd77ceab60bea8546d4a9aa6242730d9909b3506",
     "0.8.0": "9d59b77ea84a7872beb39a56c802f4b29e452130",
     "0.9.0": "9d95a52ca5dbc381edc0bdb5c9984efbb8545bbe",
+    "0.10.0": "0b846fe749143d908ca68ac192d8c8f122835225",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""

@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.9.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.10.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """
@@ -13,6 +13,7 @@ from tests.compatibility import (
     record_builds,
     record_earlier_tags,
     record_generator,
+    record_outlines,
     record_partial_override,
     record_paused,
     record_pending,
@@ -21,6 +22,7 @@ from tests.compatibility import (
     record_rejected_state,
     record_release_records,
     record_remote_state,
+    record_rollbacks,
     record_rollout,
     record_rotation,
     record_source_comments,
@@ -36,6 +38,7 @@ PROJECTS = {
     "builds": record_builds.record,
     "earlier-tags": record_earlier_tags.record,
     "generator": record_generator.record,
+    "outlines": record_outlines.record,
     "partial-override": record_partial_override.record,
     "paused": record_paused.record,
     "pending": record_pending.record,
@@ -44,6 +47,7 @@ PROJECTS = {
     "rejected-state": record_rejected_state.record,
     "release-records": record_release_records.record,
     "remote-state": record_remote_state.record,
+    "rollbacks": record_rollbacks.record,
     "rollout": record_rollout.record,
     "rotation": record_rotation.record,
     "source-comments": record_source_comments.record,

@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.compatibility.snapshot import FIXTURE, REMOTE_URL
-from tests.support.actions.events import Event
+from tests.support.actions.events import Event, workflow_dispatch
 from tests.support.actions.runner import ActionsRunner
+from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN, serve_github
 from tests.support.worlds.world import World
@@ -42,3 +43,12 @@ def posted_comment(world: World, event: Event, request: Pull, *, fails: bool = F
         assert run.failed == fails, run.text
         (comment,) = github.comments
     return comment.body
+
+
+def dispatched_step(world: World, **inputs: str) -> StepsRun:
+    """Run the Action as a step of a workflow that a person has started on the checked-out commit."""
+    event = workflow_dispatch(world.git("rev-parse", "HEAD"))
+    with serve_github() as github:
+        api = {"GITHUB_API_URL": github.address}
+        runner = ActionsRunner(world.tmp, world.root, world.environ, event, variables=api)
+        return runner.run_action(token=TOKEN, **inputs)

@@ -10,6 +10,7 @@ import pytest
 
 from tests.compatibility.proxied_states import SERVER, proxied_states, restore_states
 from tests.compatibility.record_updates import KINDS, declare_size
+from tests.compatibility.recording import dispatched_step
 from tests.compatibility.snapshot import FIXTURE, approval, restore, since, use_fixed_url
 from tests.support.servers.state_server import StateServer
 from tests.support.tools import tool
@@ -56,6 +57,22 @@ def test_a_digest_applies_its_update(world: World, states: StateServer, program:
     world.reconcile("-e", program, "--unit", unit, "--approve", approval(plan, program, unit))
 
     assert b"password-large" in states.states[f"{SERVER}/{unit}"]
+
+
+@pytest.mark.long
+def test_the_form_accepts_a_digest_without_its_unit(
+    world: World, states: StateServer, program: str, plan: Path
+) -> None:
+    unit, digest = approval(plan, program, f"{program}-manual").split("=")
+    new_plan = world.tmp / "plan.json"
+    new_plan.write_text(world.plan("-e", program).stdout)
+    inputs = {"command": "reconcile", "environment": program, "plan_file": str(new_plan), "require_review": "true"}
+
+    dispatched_step(world, approve="sha256:" + "0" * 64, **inputs)
+    assert b"password-large" not in states.states[f"{SERVER}/{unit}"]
+
+    step = dispatched_step(world, approve=digest, **inputs)
+    assert b"password-large" in states.states[f"{SERVER}/{unit}"], step.text
 
 
 def test_a_digest_does_not_undo_a_later_resize(world: World, states: StateServer, program: str, plan: Path) -> None:
