@@ -84,9 +84,11 @@ class ApplyMessages:
         """Return the errors, followed by the changes that completed, or '' without errors. It is not masked."""
         if not self._errors:
             return ""
-        changes = [" ".join(change) for change in self._applied]
-        applied = ["Applied before the failure:", *changes] if changes else ["No change was completed."]
-        return "\n\n".join([*self._errors, "\n  ".join(applied)])
+        paragraphs = list(self._errors)
+        # An empty list proves nothing: a failed resource, such as a Helm release, may be partly changed.
+        if changes := [" ".join(change) for change in self._applied]:
+            paragraphs.append("\n  ".join(["Applied before the failure:", *changes]))
+        return "\n\n".join(paragraphs)
 
     def destroyed(self, printed_plan: bytes) -> list[ResourceChange]:
         """Return the completed deletions and replacements. A resource that was not created again counts as deleted."""

@@ -155,3 +155,10 @@ def test_an_interrupted_action_is_uncertain_and_stops_retries(tmp_path, ending):
 
 def test_a_rejected_state_also_lists_the_unfinished_actions(tmp_path):
     assert SKIPPED in rejected(tmp_path, [CREATED, *action("start", "errored")]).message
+
+
+@pytest.mark.parametrize(
+    ("message", "listed"), [(CREATED, "\n\nApplied before the failure:\n  create terraform_data.box"), (ERRORED, "")]
+)
+def test_a_failure_lists_the_completed_changes_and_never_claims_that_nothing_changed(tmp_path, message, listed):
+    assert failed_apply(tmp_path, [message, error("upgrade failed")]).detail == f"Error: upgrade failed{listed}"
