@@ -206,6 +206,8 @@ class RenderedUnit(Struct, frozen=True):
     """The units whose resources it reads. It runs again after them, but they do not enter its execution key."""
     inferred: tuple[UnitAddress, ...] = ()
     """The `followed` units that nothing else makes it depend on. It waits only if the same command deploys them."""
+    sensitive_reads: tuple[str, ...] = ()
+    """The names of the sensitive outputs in the Terraform states that it reads."""
 
     @property
     def former_names(self) -> tuple[str, ...]:

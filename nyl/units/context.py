@@ -118,6 +118,8 @@ class UnitContext:
     """For an execution: the commit of each source in `roots`."""
     listings: "Mapping[str, TreeListing]" = field(default_factory=dict, repr=False)
     """For an execution: all files of those commits, including the files that a private checkout lacks."""
+    sensitive_reads: tuple[str, ...] = ()
+    """The names of the sensitive outputs in the Terraform states that the unit reads."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)

@@ -58,6 +58,8 @@ class SourceAnalysis:
 
     nyl calls each distinct function once, so return the same one for every unit.
     """
+    sensitive_outputs: Callable[[UnitDirectory], Iterable[str]] | None = None
+    """For nyl's own drivers: returns the names of the outputs that the readers of the unit's state must mask."""
 
 
 class AnalyzesSource(Driver, Protocol):

@@ -8,6 +8,7 @@ in a script's teardown.
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -19,7 +20,7 @@ from nyl.engine.prepare.content import MAIN, Content
 from nyl.engine.prepare.inputs import InputReader, UnitContents
 from nyl.engine.prepare.remotes import SourceRemote
 from nyl.engine.prepare.unit_versions import SEARCH_DEPTH, UnitVersions
-from nyl.engine.prepare.units import CheckedUnit, declared_inputs
+from nyl.engine.prepare.units import CheckedUnit, declared_inputs, is_terraform
 from nyl.engine.prepare.workspace import Workspace
 from nyl.git.history import recent_commits
 from nyl.git.objects import ObjectReader
@@ -29,9 +30,13 @@ from nyl.project.loading.discovery import Project
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import SCRIPT_KIND, UnitDocument
 from nyl.state.model.documents import DesiredUnit, InputRecord
+from nyl.state.model.snapshot import former_names
 from nyl.units.driver import Driver
 from nyl.units.inputs import Inputs, SourceField
 from nyl.units.source_tree import SourceTree
+
+if TYPE_CHECKING:
+    from nyl.engine.prepare.derived.resources import ResourceEdges
 
 
 class CurrentDirectory(Struct, frozen=True):
@@ -70,6 +75,7 @@ class RecordedUnits(Struct, dict=True):
     _substitutes: dict[tuple[str, str, str], Content] = {}
     _source_commit: str | None = None
     _readers: dict[object, ObjectReader] = {}
+    _edges: "dict[str, ResourceEdges]" = {}
 
     def read(self, documents: Iterable[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Return each unit, or the error that prevents loading it.
@@ -125,7 +131,24 @@ class RecordedUnits(Struct, dict=True):
         inputs = declared_inputs(unit).afterwards
         contents = UnitContents(unit, inputs, self._unit_contents(document, inputs), document.inputs.sources)
         read = self._inputs.read([contents])
+        has_producers = unit.rendered.depends_on or document.provenance
+        if is_terraform(unit.rendered) and has_producers:
+            unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=self._sensitive_reads(document)))
         return RecordedUnit(document, unit, plan_checkouts(contents, read[unit.name]))
+
+    def _sensitive_reads(self, document: DesiredUnit) -> tuple[str, ...]:
+        from nyl.engine.prepare.derived.resources import ResourceEdges
+        from nyl.engine.prepare.derived.sources import AnalyzedSources
+
+        commit = self._main(document).commit
+        names: list[str] = []
+        with suppress(NylError):  # A project that no longer loads must not prevent a teardown.
+            if commit not in self._edges:
+                project = self.workspace.partial_project_at(commit)
+                self._edges[commit] = ResourceEdges(AnalyzedSources.at(self.workspace, project, commit))
+            for unit in (document.unit.name, *former_names(document)):
+                names += self._edges[commit].sensitive_reads(self.environment, unit)
+        return tuple(names)
 
     def _unit_contents(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
         main = self._main(document)

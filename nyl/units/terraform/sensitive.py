@@ -18,6 +18,7 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.streams import LastLines, Sink, Transcript
 from nyl.units.terraform.analysis.configuration import constant, parse_file, parse_module
 from nyl.units.terraform.binary import TerraformError
+from nyl.units.terraform.helm_releases import without_release_metadata
 from nyl.units.terraform.workdir import Workdir
 
 _SHORTEST = 6
@@ -25,6 +26,8 @@ _SHORTEST = 6
 _NAMES = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
 """An attribute's name, or a block's type and labels."""
 _COPIES_INPUT = "terraform_data"
+_REMOTE_STATE = "terraform_remote_state"
+_DEFERRED_READ = b'<= data "terraform_remote_state"'
 _UNKNOWN_INPUT = re.compile(rb"^ {6}[+~] input += (?:.*\n+ {8})*?.*\(known after apply\)", re.MULTILINE)
 """An `input` of `terraform_data` that is not known yet. It may turn out to be sensitive."""
 _MAX_HELD_BYTES = 32 * 1024 * 1024
@@ -100,7 +103,7 @@ class HeldOutput:
     def release(self) -> None:
         """Show the lines."""
         if isinstance(self._context, UnitContext):
-            _show(bytes(self.data), self._context.sink, self._context.masker)
+            _show(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
         self.data.clear()
 
 
@@ -133,6 +136,8 @@ def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
             paths = instance.get("sensitive_attributes") or ()
             marked = (_follow(instance.get("attributes"), path) for path in paths)
             (copied if resource.get("type") == _COPIES_INPUT else values).extend(marked)
+            if resource.get("type") == _REMOTE_STATE:
+                values.extend(_sensitive_remote_outputs(workdir, instance.get("attributes")))
     _mask(workdir, values, copied)
 
 
@@ -148,15 +153,26 @@ def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
     for invocation in plan.get("action_invocations") or ():
         values.extend(_marked(invocation.get("config_values"), invocation.get("config_sensitive")))
     for state in (plan.get("prior_state", {}).get("values", {}), plan.get("planned_values", {})):
-        values.extend(_marked_in_module(state.get("root_module", {})))
+        for resource in _resources(state.get("root_module", {})):
+            values.extend(_marked(resource.get("values"), resource.get("sensitive_values")))
+            if resource.get("type") == _REMOTE_STATE:
+                values.extend(_sensitive_remote_outputs(workdir, resource.get("values")))
         values.extend(output.get("value") for output in state.get("outputs", {}).values() if output.get("sensitive"))
     values.extend(_sensitive_settings(plan.get("configuration", {}).get("root_module", {}), {}))
     _mask(workdir, values, copied)
 
 
+def sensitive_reads(workdir: Workdir) -> tuple[str, ...]:
+    """Return the names of the sensitive outputs in the other units' states that the module reads."""
+    context = workdir.context
+    return context.sensitive_reads if isinstance(context, UnitContext) else ()
+
+
 def may_generate_sensitive_values(plan_output: bytes) -> bool:
     """Return whether the state after an apply may mark values that are not known from its plan."""
-    return b"sensitive" in plan_output or _UNKNOWN_INPUT.search(plan_output) is not None
+    if b"sensitive" in plan_output or _DEFERRED_READ in plan_output:
+        return True
+    return _UNKNOWN_INPUT.search(plan_output) is not None
 
 
 def _show(output: bytes, sink: Sink, masker: Masker) -> None:
@@ -208,11 +224,16 @@ def _marked_sides(change: Mapping[str, Any]) -> Iterator[Any]:
         yield from _marked(change.get(side), change.get(f"{side}_sensitive"))
 
 
-def _marked_in_module(module: Mapping[str, Any]) -> Iterator[Any]:
-    for resource in module.get("resources", ()):
-        yield from _marked(resource.get("values"), resource.get("sensitive_values"))
+def _resources(module: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    yield from module.get("resources", ())
     for child in module.get("child_modules", ()):
-        yield from _marked_in_module(child)
+        yield from _resources(child)
+
+
+def _sensitive_remote_outputs(workdir: Workdir, attributes: Mapping[str, Any] | None) -> list[Any]:
+    """Return the sensitive outputs in a `terraform_remote_state`, which drops their marks."""
+    outputs = _without_type((attributes or {}).get("outputs")) or {}
+    return [outputs.get(name) for name in sensitive_reads(workdir)]
 
 
 def _sensitive_settings(module: Mapping[str, Any], arguments: Mapping[str, Any]) -> Iterator[Any]:

@@ -32,6 +32,7 @@ def source_analysis(spec: Mapping[str, Any], program: str) -> SourceAnalysis:
         reads=partial(_remote_states, spec, program),
         provides=partial(_own_state, spec, program),
         undeclared=_undeclared_roots,
+        sensitive_outputs=partial(_sensitive_outputs, spec, program),
     )
 
 
@@ -53,6 +54,10 @@ def _own_state(spec: Mapping[str, Any], program: str, directory: UnitDirectory) 
     return [] if state is None else [state]
 
 
+def _sensitive_outputs(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[str]:
+    return list(_states(spec, program, directory)["sensitive"])
+
+
 def _states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
     project = directory.project
     # The cache records the reads from one tree, and not all the kinds of reads that Terragrunt's functions make.
@@ -64,7 +69,7 @@ def _states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> 
         return _evaluate_states(spec, program, recorded)
 
     key = [program, directory.path, project.directory, spec]
-    return cached_by_reads(directory.tree, "terraform-states/1", key, evaluate)
+    return cached_by_reads(directory.tree, "terraform-states/2", key, evaluate)
 
 
 def _evaluate_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
@@ -75,9 +80,10 @@ def _evaluate_states(spec: Mapping[str, Any], program: str, directory: UnitDirec
     try:
         root = module(directory.tree, directory.path, program, spec, project.directory, project.tree)
         reads = [(block, location.file, location.line, state) for block, location, state in root.remote_states()]
-        return {"own": root.state, "reads": reads}
+        sensitive = [name for name, output in root.module.outputs.items() if output.settings.get("sensitive")]
+        return {"own": root.state, "reads": reads, "sensitive": sensitive}
     except RecursionError:  # a very long chain of references
-        return {"own": None, "reads": [("a remote state", directory.path, None, None)]}
+        return {"own": None, "reads": [("a remote state", directory.path, None, None)], "sensitive": []}
 
 
 def _may_read_state(tree: SourceTree) -> bool:

@@ -39,6 +39,7 @@ class ResourceEdges:
         self._renderings: dict[str, Rendering] = {}
         self._reads = cache(self._find_reads)
         self._owners = cache(self._find_owners)
+        self._sensitive_outputs = cache(self._find_sensitive_outputs)
         self._required = cache(self._find_required)
         self._possible_units = cache(self._find_possible_units)
         self._required_environments = cache(self._find_required_environments)
@@ -57,6 +58,7 @@ class ResourceEdges:
             matched, unmatched = self._match(environment.name, units[name], links)
             warnings += self._unmatched_warnings(environment.name, units[name], matched, unmatched)
             units[name] = _with_resources(units[name], unmatched)
+            units[name] = replace(units[name], sensitive_reads=self.sensitive_reads(environment.name, name))
             for producer, link in matched.items():
                 is_required = producer in self._required(environment.name)[name]
                 conflict = None if is_required else self._conflict(environment.name, name, producer)
@@ -65,6 +67,22 @@ class ResourceEdges:
                     continue
                 units[name] = _following(environment.name, units[name], producer, is_required=is_required)
         return replace(rendering, units=units, warnings=tuple(warnings))
+
+    def sensitive_reads(self, environment: str, name: str) -> tuple[str, ...]:
+        """Return the names of the sensitive outputs of every unit whose resources a unit may read."""
+        names: set[str] = set()
+        for link in self._reads(environment).get(name, ()):
+            # If a link matches no unit, its warning advises to list the producer in `dependsOn`.
+            producers = self._candidates(environment, link) or self._rendering(environment).units[name].depends_on
+            for producer in producers:
+                names.update(self._sensitive_outputs(producer.environment or environment, producer.unit))
+        return tuple(sorted(names))
+
+    def _find_sensitive_outputs(self, environment: str, name: str) -> tuple[str, ...]:
+        unit = self._rendering(environment).units.get(name)
+        if unit is None:
+            return ()
+        return self._sources.sensitive_outputs(self._environments[environment], unit)
 
     def _match(
         self, environment: str, unit: RenderedUnit, links: Sequence[Link]

@@ -113,6 +113,13 @@ class AnalyzedSources:
             return ()
         return self._list(environment, unit, analysis.source, analysis.provides)
 
+    def sensitive_outputs(self, environment: Environment, unit: RenderedUnit) -> tuple[str, ...]:
+        """Return the names of the outputs that a unit's readers must mask, if its files are available."""
+        analysis = source_analysis(unit, self.driver_of(unit))
+        if analysis is None or analysis.sensitive_outputs is None:
+            return ()
+        return self._list(environment, unit, analysis.source, analysis.sensitive_outputs)
+
     def _list(
         self,
         environment: Environment,
