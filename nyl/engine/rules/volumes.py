@@ -1,15 +1,17 @@
-"""Report the objects that a rollback removes from a published tree, and explain how to keep a volume.
+"""Decide which runs wait before they remove a volume from a published tree, and explain how to keep it.
 
 A hold would keep the volume too, but also the broken image, because one unit publishes both.
 """
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
+from enum import Enum, auto
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Sentence
 from nyl.core.text import enumerated
+from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import UnitReport
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
@@ -18,6 +20,41 @@ _ANNOTATIONS = (
     "argocd.argoproj.io/compare-options=IgnoreExtraneous",
 )
 """The first keeps the object. Without the second, its Application would stay out of sync."""
+
+
+class VolumeGuard(Enum):
+    """The volumes whose removal needs the plan's digest."""
+
+    NONE = auto()
+    UNPROTECTED = auto()
+    ALL = auto()
+    """For `nyl rollback`. Argo CD reads a protection from the cluster, which a failed release may not have reached."""
+
+    def stopped(self, changes: Iterable[ResourceChange]) -> list[ResourceChange]:
+        """Return the changes that need the digest."""
+        if self is VolumeGuard.NONE:
+            return []
+        return [each for each in changes if each.volume and (self is VolumeGuard.ALL or not each.volume.is_protected)]
+
+
+def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_rollback: bool) -> VolumeGuard:
+    """Return a run's guard. It covers every reconcile that nyl prints for a rollback, so these need no caution."""
+    if request.keeps_volumes:
+        return VolumeGuard.ALL
+    # Any --source counts, because undoing a hotfix starts no pause, but also removes the hotfix's volumes.
+    if request.no_destroy and (has_source or has_promoted_rollback):
+        return VolumeGuard.UNPROTECTED
+    return VolumeGuard.NONE
+
+
+def loss_text(changes: Sequence[ResourceChange]) -> str:
+    """Describe the removal of volumes, as in `delete Namespace shop, which can lose data`."""
+    text = f"{enumerated(changes)}, which can lose data"
+    unknown = sorted({each.volume.resource for each in changes if each.volume and each.volume.is_unknown_kind})
+    if not unknown:
+        return text
+    noun = "kind" if len(unknown) == 1 else "kinds"
+    return f"{text} (nyl does not know whether the {noun} {enumerated(unknown)} can store any)"
 
 
 def keep_commands(changes: Iterable[ResourceChange]) -> list[str]:
@@ -49,9 +86,9 @@ def keep_step(changes: Iterable[ResourceChange], approval: str = "") -> str:
 def planned_volume_warnings(environment: str, units: Iterable[UnitReport]) -> Iterator[Diagnostic]:
     """Warn about each unit that removes a volume in the plan of a rollback."""
     for unit in units:
-        changes = [change for change in unit.resources or () if change.volume]
+        changes = VolumeGuard.ALL.stopped(unit.resources or ())
         if changes:
-            message = f"the rollback of unit {unit.unit} would {enumerated(changes)}, which can lose data"
+            message = f"the rollback of unit {unit.unit} would {loss_text(changes)}"
             fix = keep_step(changes)
             yield Diagnostic(Code.OBJECTS_REMOVED, message, fix, Severity.WARNING, environment, unit.unit)
 

@@ -21,6 +21,7 @@ from nyl.kubernetes.inputs.sources import publication_bindings
 from nyl.kubernetes.model.index import IndexOwner
 from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.kubernetes.model.tree import RenderedTree
+from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.neighbours import Neighbour
 from nyl.kubernetes.publication.ownership import checked_update
@@ -240,7 +241,7 @@ class _Publication:
         files = change.update.changes
         old = change.branch.read_many([*files.written, *files.removed, *change.update.kept])
         new = tree.contents.read_many(files.written)
-        resources = resource_changes(old, new, tree.files)
+        resources = resource_changes(old, new, tree.files, TreeFiles.published(change.branch), TreeFiles.rendered(tree))
         planned = planned_change(self._unit.environment, tree, change.update, classified_diffs(old, new))
         values = resource_values(new, tree.files)
         return replace(planned, destructions=destructions(resources), resources=resources, values=values)

@@ -4,17 +4,27 @@ import shlex
 
 import pytest
 
+from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
 from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.permissions import Consent, Permission, check_change
-from nyl.engine.rules.volumes import keep_commands, planned_volume_warnings, removal_warnings
+from nyl.engine.rules.volumes import (
+    VolumeGuard,
+    keep_commands,
+    loss_text,
+    planned_volume_warnings,
+    removal_warnings,
+    volume_guard,
+)
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange, Volume
 from tests.engine.builders import KEY
 
 CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data", "web"))
 SETTINGS = ResourceChange("ConfigMap web/settings", ResourceAction.DELETE)
-ROLLBACK = Permission(keeps_volumes=True)
+PROTECTED = ResourceChange(CLAIM.address, CLAIM.action, volume=Volume("pvc", "data", "web", is_protected=True))
+RECONCILE = Permission(volumes=VolumeGuard.UNPROTECTED)
+ROLLBACK = Permission(volumes=VolumeGuard.ALL)
 
 
 @pytest.mark.parametrize(
@@ -22,15 +32,47 @@ ROLLBACK = Permission(keeps_volumes=True)
     [
         (CLAIM, ROLLBACK, Cause.NO_DESTROY),
         (SETTINGS, ROLLBACK, None),
+        (PROTECTED, ROLLBACK, Cause.NO_DESTROY),
+        (CLAIM, RECONCILE, Cause.NO_DESTROY),
+        (PROTECTED, RECONCILE, None),
         (CLAIM, Permission(lists_removals=True), None),
-        (CLAIM, Permission(keeps_volumes=True, consents=(Consent(KEY),)), Cause.NO_DESTROY),
-        (CLAIM, Permission(keeps_volumes=True, consents=(Consent(KEY, KEY),)), None),
+        (CLAIM, Permission(volumes=VolumeGuard.ALL, consents=(Consent(KEY),)), Cause.NO_DESTROY),
+        (CLAIM, Permission(volumes=VolumeGuard.ALL, consents=(Consent(KEY, KEY),)), None),
     ],
 )
-def test_only_a_rollback_needs_a_digest_and_only_for_a_volume(change, permission, cause):
+def test_only_a_guarded_volume_needs_a_digest(change, permission, cause):
     stop = check_change(Planned("", KEY, resources=(change,)), permission)
     assert permission.needs_plan
     assert (stop and stop.cause) == cause
+
+
+@pytest.mark.parametrize(
+    ("options", "has_source", "has_promoted_rollback", "guard"),
+    [
+        ({"no_destroy": True, "keeps_volumes": True}, False, False, VolumeGuard.ALL),
+        ({"no_destroy": True}, True, False, VolumeGuard.UNPROTECTED),
+        ({"no_destroy": True}, False, True, VolumeGuard.UNPROTECTED),
+        ({"no_destroy": True}, False, False, VolumeGuard.NONE),
+        ({}, True, True, VolumeGuard.NONE),
+    ],
+)
+def test_no_destroy_guards_volumes_unless_it_deploys_a_release(options, has_source, has_promoted_rollback, guard):
+    request = ReconcileRequest(Selection(("prod",)), **options)
+    assert volume_guard(request, has_source=has_source, has_promoted_rollback=has_promoted_rollback) is guard
+
+
+@pytest.mark.parametrize("guard", VolumeGuard)
+def test_a_terraform_stop_names_the_option_only_in_a_reconcile(guard):
+    planned = Planned("", KEY, resources=(ResourceChange("aws_s3_bucket.logs", ResourceAction.DELETE),))
+    stop = check_change(planned, Permission(destruction_needs_digest=True, volumes=guard))
+    assert ("--no-destroy" in stop.text) is (guard is not VolumeGuard.ALL)
+
+
+def test_the_reason_admits_that_a_kind_is_unknown():
+    volume = Volume("backendconfig.cloud.google.com", "web", is_unknown_kind=True)
+    unknown = ResourceChange("BackendConfig web", ResourceAction.DELETE, volume=volume)
+    assert "nyl does not know whether the kind backendconfig.cloud.google.com can" in loss_text([CLAIM, unknown])
+    assert loss_text([CLAIM]).endswith("which can lose data")
 
 
 def test_the_fix_annotates_before_it_approves_and_offers_a_revert_instead_of_a_hold():
