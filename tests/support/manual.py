@@ -88,7 +88,7 @@ def follow(tmp_path: Path, *parts: str | Step, environ: Mapping[str, str] | None
     directory = tmp_path / "project"
     directory.mkdir()
     variables = {**clean_environment(tmp_path / "home"), **_TERMINAL, "TMPDIR": str(tmp_path), **(environ or {})}
-    code, transcript = _run_in_terminal(script, directory, variables)
+    code, transcript = run_in_terminal(script, directory, variables)
     _, *printed = transcript.split(_NEXT_STEP)
     assert code == 0, f"This step failed:\n{sequence[len(printed) - 1].script}\n{printed[-1]}"
     outdated = [
@@ -100,7 +100,7 @@ def follow(tmp_path: Path, *parts: str | Step, environ: Mapping[str, str] | None
 
 def run_script(script: str, directory: Path, environ: Mapping[str, str]) -> str:
     """Run one script in its own shell and return its output, for a test that acts between a page's steps."""
-    code, output = _run_in_terminal(_checking_exits(script), directory, {**environ, **_TERMINAL})
+    code, output = run_in_terminal(_checking_exits(script), directory, {**environ, **_TERMINAL})
     assert code == 0, f"This step failed:\n{script}\n{output}"
     return output
 
@@ -114,7 +114,7 @@ def shows(step: Step, output: str) -> bool:
     return not step.shown.strip() or re.fullmatch(pattern, _stable(_HEARTBEAT.sub("", output))) is not None
 
 
-def _run_in_terminal(script: str, directory: Path, environ: Mapping[str, str]) -> tuple[int, str]:
+def run_in_terminal(script: str, directory: Path, environ: Mapping[str, str]) -> tuple[int, str]:
     """Return the exit code and the output. nyl formats its reports differently for a terminal than for a pipe."""
     reader, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (24, 80))

@@ -47,7 +47,7 @@ def test_a_rollback_and_its_reconcile_wait_for_the_digest(world):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", ["--unit image --unit kubernetes", "--local"])
+@pytest.mark.parametrize("options", ["--unit image --unit kubernetes", "--local --approve image --approve kubernetes"])
 def test_a_partial_or_offline_rollback_waits(world, options):
     release(world)
     assert world.reconcile(*GUARDED, *options.split(), exits=2).unit("kubernetes")["cause"] == "no-destroy"

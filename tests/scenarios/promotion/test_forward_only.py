@@ -166,7 +166,7 @@ def test_a_failure_in_a_rollback_links_to_steps_that_finish_it(world, has_failed
         world.reconcile(exits=3)
     (fix,) = (each["fix"] for each in about_units(world.reconcile("--source", first, exits=3)))
     assert "docs/operations/rollback.md#a-migration-fails" in fix
-    assert "hold" not in fix
+    assert "nyl hold" not in fix
     world.nyl("hold", "-e", "dev", "--unit", "migrate", "--reason", "rollback")
     assert deploy(world, "--source", first, exits=2) == ["app"]
 

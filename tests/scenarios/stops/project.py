@@ -2,6 +2,8 @@
 
 import os
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -79,6 +81,15 @@ def _deployed(world: World) -> World:
     project.disk().bystander().environment().initialise().reconcile()
     project.drop(BYSTANDER).commit()
     return project
+
+
+@contextmanager
+def restored(directory: Path) -> Iterator[None]:
+    """Undo the changes to a directory. It keeps its path, which the project's scripts contain."""
+    copy = shutil.copytree(directory, directory.with_name("copy"), symlinks=True)
+    yield
+    shutil.rmtree(directory)
+    copy.rename(directory)
 
 
 def disk_of(plan: str) -> str:

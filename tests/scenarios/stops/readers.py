@@ -13,6 +13,8 @@ from tests.support.actions.events import Event, workflow_dispatch
 from tests.support.actions.runner import ACTION, ActionsRunner
 from tests.support.actions.steps import StepsRun
 from tests.support.actions.workflows import WorkflowRun, artifact_actions
+from tests.support.environment import nyl_executable
+from tests.support.manual import run_in_terminal
 
 _ALTERNATIVE = re.compile(
     r"[,;] (?:or|otherwise|if the two|if the script|restore it|to tear it down anyway|to stop managing)\b"
@@ -21,6 +23,8 @@ _COMMAND = r"`(?P<command>(?:nyl|git) [^`]+)`"
 _WORKFLOW = r"the \[`(?P<workflow>[\w-]+)`\]\([^)]+\) workflow"
 _INPUTS = r"(?: with (?P<inputs>(?:(?:, )?`[\w-]+: [^`]+`)+))?"
 _STEP = re.compile(f"{_COMMAND}|{_WORKFLOW}{_INPUTS}")
+_PRINTED = re.compile(r'`(nyl\s[^`]+)`|"(nyl [^"]+)"|^  (nyl \w+ (?:-e|\S+ --).*?)(?: &&)?$', re.MULTILINE)
+"""A command in a sentence, as a JSON string, or on its own line."""
 _DEPLOYING = ("reconcile", "teardown")
 
 
@@ -80,6 +84,18 @@ class Reader:
         self.read(call.stdout + call.stderr)
         if reports:
             self.report = json.loads(file.read_text())
+
+    def run_in_terminal(self, line: str) -> None:
+        """Run a nyl command whose output is not piped."""
+        self.steps.append(line)
+        script = shlex.quote(str(nyl_executable())) + line.removeprefix("nyl")
+        _, output = run_in_terminal(script, self.project.project, self.project.environ)
+        self.read(output)
+
+    def commands(self) -> list[str]:
+        """Return the last step's printed commands, without mere names such as `nyl hold`."""
+        printed = ("".join(groups).split() for groups in _PRINTED.findall(self.output.replace("\\\n", "")))
+        return [" ".join(words) for words in printed if len(words) > 2]
 
     def read(self, output: str) -> None:
         """Take note of a step's output."""

@@ -1,9 +1,7 @@
 """Every command reports the same cause for a stop, and its fix lifts the stop without destroying anything unseen."""
 
 import re
-import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -11,7 +9,7 @@ import pytest
 from nyl.engine.model.results import ReportKind
 from nyl.engine.model.stops import Cause
 from nyl.report.schema_files import report_schema
-from tests.scenarios.stops.project import Project, deployed_project, disk_of
+from tests.scenarios.stops.project import Project, deployed_project, disk_of, restored
 from tests.scenarios.stops.readers import Reader, WorkflowReader
 from tests.scenarios.stops.table import ROWS, Row
 
@@ -60,15 +58,6 @@ def in_workflows(project: Project, row: Row) -> None:
         name, _, environment, *options = row.command.format(environment=row.environment).split()
         reader.use_action(command=name, environment=environment, args="\n".join(options))
     follow_fixes(reader, row)
-
-
-@contextmanager
-def restored(directory: Path) -> Iterator[None]:
-    """Undo the changes to a directory. It keeps its path, which the project's scripts contain."""
-    copy = shutil.copytree(directory, directory.with_name("copy"), symlinks=True)
-    yield
-    shutil.rmtree(directory)
-    copy.rename(directory)
 
 
 def cases() -> Iterator[object]:
