@@ -128,6 +128,7 @@ SKIPPED = "a retry skips these unfinished actions: `action.db.migrate`"
     ("messages", "is_skipped"),
     [
         pytest.param([CREATED, *action("start", "errored")], True, id="failed"),
+        pytest.param(action("start", "errored", event="AfterUpdate"), True, id="failed after an update"),
         pytest.param([CREATED, error("Resource postcondition failed")], True, id="never started"),
         pytest.param([CREATED, *action("start", "complete"), error("Another error")], False, id="completed"),
         pytest.param([ERRORED], False, id="its resource failed"),
