@@ -45,9 +45,7 @@ def install_command(force: bool, output: str) -> Exit:
 
     An existing hook is kept and runs before nyl's check.
     """
-    from nyl.git.client_hooks.installation import install
-
-    return _report_hooks("install", output, lambda repository: _state_of(install(repository, shared=force)))
+    return _report_hooks("install", output, lambda repository: _state_of(install_hook(repository, shared=force)))
 
 
 @click.command("uninstall", epilog=examples("nyl hooks uninstall"))
@@ -100,6 +98,21 @@ def pre_commit_push_command() -> Exit:
     return check(remote, url, [pushed])
 
 
+def install_hook(repository: Repository, *, shared: bool) -> "HookStatus":
+    """Install the hook, and warn if pushes may now pass without another one. Raises NYL-HOOK-REFUSED."""
+    from nyl.core.streams import write_err
+    from nyl.git.client_hooks.installation import install
+
+    status = install(repository, shared=shared)
+    if status.may_have_lost_hook:
+        write_err(
+            "nyl: warning: repaired the hooks after a repeated `pre-commit install`, which may have overwritten "
+            "another pre-push hook. Install that hook again before you push. For Git LFS, run "
+            "`git lfs install --force && pre-commit install -t pre-push && nyl hooks install`.\n"
+        )
+    return status
+
+
 def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[str, Any]]) -> Exit:
     """Run a hook operation in the current repository and print its result."""
     from nyl.cli.shared.output import Form, emit
@@ -122,7 +135,7 @@ def _installed_text(report: "Report") -> str:
     if details["state"] == HookState.INSTALLED:
         sentences = [f"Installed the pre-push hook at {hook}."]
     elif details["state"] == HookState.CALLED:
-        sentences = [f"The pre-push hook at {hook} already runs nyl."]
+        sentences = [f"The pre-push hook at {hook} runs nyl."]
     else:
         sentences = [f"Git does not run nyl's pre-push hook. Check that {hook} is executable and calls it."]
     if "before" in details:
