@@ -4,6 +4,7 @@ from collections.abc import Set
 
 _PATHS = {
     "argocd": ("tests/argocd/",),
+    "clouds": ("tests/clouds/",),
     "github": ("tests/scenarios/action/", "tests/action/test_github_run.py", "tests/cli/test_update_github.py"),
     "runner": ("tests/runner/",),
     "faults": (

@@ -71,6 +71,8 @@ _PREAMBLE = "encountered problems during initiali"
 _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
 """The start of an error that is not a diagnostic, such as `Error refreshing state:`."""
 _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
+_CANNOT_CREATE_STATE = re.compile(r'loading state:? (failed to lock azure state|writing "gs://[^"]+\.tflock" failed)')
+"""During `init`, the azurerm and gcs backends take the lock only to create a state that they did not find."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
 """While `plan` runs, it shows only progress and errors. Its changes are shown afterwards."""
 _INIT = ("init", "-input=false", "-no-color")
@@ -96,6 +98,8 @@ class Preparation(Struct, frozen=True):
     """With Terragrunt, it is called after `init`, which assembles the module."""
     keeps_mocks: bool = False
     """Whether Terragrunt may use `mock_outputs`."""
+    may_lack_state: bool = False
+    """Whether to use an empty scratch state if `init` cannot create a missing one. Never apply such a plan."""
 
 
 class Workdir(Struct, frozen=True, dict=True):
@@ -169,12 +173,12 @@ class Workdir(Struct, frozen=True, dict=True):
         """Return a path in the unit's temporary directory."""
         return self.context.temporary / name
 
-    def init(self) -> ToolResult:
+    def init(self, *arguments: str) -> ToolResult:
         """Run `init` with the unit's backend settings. Raises TerraformError."""
         options = ["-lockfile=readonly"] if self.unit.spec.get("lockfile") == "readonly" else []
         files = map(self.context.located, self.unit.spec.get("backendFiles", ()))
         options += [_backend_file_option(self, file) for file in files]
-        return self.run(*_INIT, *options, *_backend_options(self, self.unit.spec.get("backend", {})))
+        return self.run(*_INIT, *arguments, *options, *_backend_options(self, self.unit.spec.get("backend", {})))
 
     def with_variables(self, **variables: str) -> "Workdir":
         """Return a copy with additional environment variables."""
@@ -361,6 +365,12 @@ def file_errors() -> Iterator[None]:
         raise TerraformError(f"the module could not be prepared: {error}", FailureCategory.START) from error
 
 
+def cannot_create_state(result: ToolResult) -> bool:
+    """Return whether `init` found no state and failed to create one, as it does with read-only credentials."""
+    words = " ".join(result.last_lines).split()  # the tools wrap a diagnostic's detail
+    return result.exit_code != 0 and bool(_CANNOT_CREATE_STATE.search(" ".join(words)))
+
+
 def _prepare(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
 ) -> Workdir:
@@ -386,10 +396,14 @@ def _prepare(
     locked = locked_providers(directory)
     # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
-    workdir = _initialized(workdir, exclusive=may_use_pg)
+    workdir = _initialized(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, unit.spec.get("backendType"))
     _warn_unpinned(workdir, locked)
-    return _use_scratch_state(workdir) if _lacks_workspace(workdir) else workdir
+    if workdir.workspace_exists and _lacks_workspace(workdir):
+        workdir = _without_backend(workdir)
+    if not workdir.workspace_exists:
+        _use_scratch_state(workdir)
+    return workdir
 
 
 def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
@@ -406,54 +420,85 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
         cleanup.callback(session.mocks.restore)
         session.mocks.remove()
     locked = locked_providers(workdir.folder)
-    workdir = _initialized(replace(workdir, terragrunt=session), exclusive=session.config.backend[0] == "pg")
-    workdir = replace(workdir, folder=session.folder, data=session.folder / workdir.environment["TF_DATA_DIR"])
+    # A hook may select another workspace, whose state exists.
+    may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
+    workdir = replace(workdir, terragrunt=session)
+    workdir = _initialized(workdir, exclusive=session.config.backend[0] == "pg", may_lack_state=may_lack_state)
     if how.before_init is not None:
         how.before_init(workdir)
-    session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
+    if workdir.workspace_exists:
+        session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
+    else:
+        _use_scratch_state(workdir)
     _warn_unpinned(workdir, locked)
     return workdir
 
 
-def _initialized(workdir: Workdir, *, exclusive: bool) -> Workdir:
+def _initialized(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
         workdir, result = _init_with_fallback(workdir.with_variables(**variables))
+        if may_lack_state and _lacks_state(workdir, result):
+            # `init` stopped before it installed the providers.
+            workdir, result = _init_with_fallback(_without_backend(_assembled(workdir)), "-backend=false")
         if result.exit_code != 0:
             raise _init_failure(workdir, result)
-    return workdir
+    return _assembled(workdir)
 
 
-def _init_with_fallback(workdir: Workdir) -> tuple[Workdir, ToolResult]:
-    result = _init_any_workspace(workdir)
+def _assembled(workdir: Workdir) -> Workdir:
+    """Return the working directory in which `init` ran. With Terragrunt, it is in the cache."""
+    if workdir.terragrunt is None:
+        return workdir
+    folder = workdir.terragrunt.folder
+    return replace(workdir, folder=folder, data=folder / workdir.environment["TF_DATA_DIR"])
+
+
+def _init_with_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
+    result = _init_any_workspace(workdir, *arguments)
     if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
         private = workdir.place("plugins")
         private.mkdir(exist_ok=True)
         workdir = workdir.with_variables(TF_PLUGIN_CACHE_DIR=str(private))
-        result = _init_any_workspace(workdir)
+        result = _init_any_workspace(workdir, *arguments)
     return workdir, result
 
 
-def _init_any_workspace(workdir: Workdir) -> ToolResult:
+def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     """Run `init` in the default workspace, because a missing one would fail or be created, depending on the backend.
 
     Falls back to the unit's workspace: the default one may be unsupported (`remote`, `cloud`) or access-restricted.
     """
     if not _declares_workspace(workdir):
-        return workdir.init()
-    first = workdir.with_variables(TF_WORKSPACE="").init()
+        return workdir.init(*arguments)
+    first = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
     if first.exit_code == 0 or any("provider" in line for line in first.last_lines if line.startswith("Error: ")):
         return first
-    second = workdir.init()
-    return second if second.exit_code == 0 else first
+    second = workdir.init(*arguments)
+    if second.exit_code == 0:
+        return second
+    # If only the default workspace lacks a state, its error would hide why the unit's state cannot be read.
+    if cannot_create_state(first) and not _lacks_workspace(workdir):
+        return second
+    return first
 
 
 def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
     failure = workdir.failed("init", result)
     if "backendType" in workdir.unit.spec and "Duplicate" in str(failure) and "backend" in str(failure):
         return TerraformError("spec.backendType is set, but the module has a backend block; remove spec.backendType")
+    if _lacks_state(workdir, result):
+        message = f"the Terraform state does not exist, and could not be created: {failure}"
+        return TerraformError(message, detail=failure.without_effect.detail, exit_code=result.exit_code)
     return failure
+
+
+def _lacks_state(workdir: Workdir, result: ToolResult) -> bool:
+    if not cannot_create_state(result):
+        return False
+    # Terragrunt prints the same error if a dependency has no state.
+    return workdir.terragrunt is None or workdir.terragrunt.failure("init", result) is None
 
 
 def _declares_workspace(workdir: Workdir) -> bool:
@@ -469,18 +514,22 @@ def _lacks_workspace(workdir: Workdir) -> bool:
     return workdir.workspace.encode() not in (line.strip(b"* ") for line in result.stdout.splitlines())
 
 
-def _use_scratch_state(workdir: Workdir) -> Workdir:
-    """Switch to an empty local state. Most backends create a workspace as soon as any command reads it."""
+def _without_backend(workdir: Workdir) -> Workdir:
+    """Set aside the record of the backend, so that no command contacts it."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / _REAL_BACKEND)
+    return replace(workdir, workspace_exists=False)
+
+
+def _use_scratch_state(workdir: Workdir) -> None:
+    """Switch to an empty local state. Most backends create a workspace as soon as any command reads it."""
     write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
     scratch = workdir.place("workspaces")
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
-    options = _backend_options(workdir, {"workspace_dir": str(scratch)})
+    options = _backend_options(workdir, {"path": str(scratch / "default.tfstate"), "workspace_dir": str(scratch)})
     with lock_plugin_cache(workdir.context):
         result = workdir.read(*_INIT, *options, variables={**PRIVATE, "TF_CLI_ARGS_init": ""})
         if result.exit_code != 0:
             raise workdir.failed("init", result)
-    return replace(workdir, workspace_exists=False)
 
 
 def _warn_unpinned(workdir: Workdir, locked: frozenset[str]) -> None:

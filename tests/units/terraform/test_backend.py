@@ -23,7 +23,10 @@ LOCK = "infra/db/.terraform.lock.hcl"
 
 @pytest.fixture(scope="module")
 def mirror(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    root = tmp_path_factory.mktemp("packed")
+    return packed_mirror(tmp_path_factory.mktemp("packed"))
+
+
+def packed_mirror(root: Path) -> Path:
     for program in tools.providers().glob("*/hashicorp/random/*/*/terraform-provider-*"):
         host, _, _, version, platform, _ = program.parts[-6:]
         (root / host / "hashicorp/random").mkdir(parents=True)

@@ -141,9 +141,17 @@ class TerragruntSession:
     @property
     def may_have_plan_hook(self) -> bool:
         """Whether a hook may run before `plan`."""
-        hooks = self.config.blocks("terraform", "before_hook")
+        return self._may_have_hook("before_hook", "plan")
+
+    @property
+    def may_have_hook_after_init(self) -> bool:
+        """Whether a hook may run between `init` and `plan`."""
+        return self._may_have_hook("after_hook", "init") or self.may_have_plan_hook
+
+    def _may_have_hook(self, kind: str, name: str) -> bool:
+        hooks = self.config.blocks("terraform", kind)
         commands = {command for _, get in hooks for command in strings(get("commands"))}
-        return bool(self.config.unread or commands & {"plan", ANY})
+        return bool(self.config.unread or commands & {name, ANY})
 
     def native(self, arguments: Sequence[str], variables: Mapping[str, str]) -> NativeCommand:
         """Build a Terragrunt command for `nyl exec`."""
