@@ -6,7 +6,7 @@ stop the unit for them. Messages never contain a variable's value.
 
 import re
 import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
 
@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.text import enumerated
 from nyl.project.config import ProjectConfig
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
@@ -39,6 +40,7 @@ _TARGETS = {
     "an Azure subscription": ("ARM_SUBSCRIPTION_ID", "AZURE_SUBSCRIPTION_ID", "AZURE_CONFIG_DIR"),
     "a container engine": ("DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"),
 }
+_DATABASES = ("DATABASE_URL", "PGHOST", "PGDATABASE", "PGSERVICE", "MYSQL_HOST")
 _CREDENTIALS = (
     *("AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN", "AWS_SHARED_CREDENTIALS_FILE"),
     *("CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_AUTH_IMPERSONATE_SERVICE_ACCOUNT"),
@@ -215,6 +217,31 @@ def withheld_targets(
         if assigned.isdisjoint(_KUBECONFIGS.intersection(names)):
             selecting = (name for name in sorted(relevant) if name in runner and not _is_harmless(name, runner))
             yield from (Withheld.that(name, f"selects {target}") for name in selecting if not covers(listed, name))
+
+
+def database_warnings(
+    environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], machine: Collection[str]
+) -> Iterator[Diagnostic]:
+    """Warn before a script's first run if the runner selects a database, but none of the environment's units does.
+
+    Most scripts use no database, so one unit that lists any such variable is enough.
+    """
+    exported = [name for name in _DATABASES if environ.get(name)]
+    if not exported:
+        return
+    listed = list(machine)
+    for unit in units:
+        for field in ("passthrough", "optional", "secrets", "values"):
+            listed += unit.spec.get("env", {}).get(field, ())
+    if not any(covers(listed, name) for name in _DATABASES):
+        yield Diagnostic(
+            Code.VARIABLE_WITHHELD,
+            f"No unit receives {enumerated(exported)}, so a script may use another database than in your shell.",
+            f"if a unit uses the database, add `passthrough: [{', '.join(exported)}]` to its `spec.env`, and "
+            "also list any variable with the user or password",
+            Severity.WARNING,
+            environment,
+        )
 
 
 def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:

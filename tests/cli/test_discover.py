@@ -496,6 +496,7 @@ def test_a_disabled_unit_requests_its_variables_and_needs_only_the_advised_edit(
     assert not world.report("discover", "--write").json["details"]["written"]
 
 
+@pytest.mark.tools
 @pytest.mark.long
 def test_a_requested_variable_fails_without_a_value_and_yields_to_a_variable_file(world: World) -> None:
     world.environ["PATH"] = f"{terraform().parent}:{world.environ['PATH']}"

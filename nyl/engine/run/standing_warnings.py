@@ -14,6 +14,7 @@ from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.resolution.resolver import Resolution
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.next_steps import RunOptions, with_run_options
+from nyl.project.config import unrendered_default_warnings
 
 _NO_OPTIONS = RunOptions()
 
@@ -37,4 +38,5 @@ def standing_warnings(
         *moved_repository_warnings(prepared, resolutions, ledger),
         *attestations.diagnostics(rows, fails=fails_on_attestations),
     )
-    return (*prepared.notices, *with_run_options(about_state, prepared.name, options))
+    about_defaults = unrendered_default_warnings(prepared.rendered.project.config)
+    return (*prepared.notices, *about_defaults, *with_run_options(about_state, prepared.name, options))

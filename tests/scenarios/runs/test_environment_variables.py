@@ -77,3 +77,26 @@ def test_a_withheld_variable_gets_one_warning_for_all_units_that_have_work(world
     assert "NYL-VARIABLE-WITHHELD (a, b)" in printed
     assert printed.index("AWS_PROFILE selects") < printed.index(": executed")
     assert not world.reconcile().codes
+
+
+def test_a_withheld_database_is_reported_once_until_the_scripts_are_deployed(world: World) -> None:
+    world.environment().unit("migrate").unit("web").initialise()
+    world.environ["DATABASE_URL"] = "postgres://db.example.com/shop"
+    for result in (world.plan(), world.reconcile()):
+        [warning] = result.diagnostics
+        assert "No unit receives DATABASE_URL" in warning["message"]
+        assert "db.example.com" not in result.stdout + result.stderr
+
+    world.unit("migrate", script="echo changed").commit()
+    assert world.plan().diagnostics == world.reconcile().diagnostics == []
+
+
+def test_a_template_in_a_default_stays_literal_and_is_reported(world: World) -> None:
+    template = "{{ environment.metadata.name }}"
+    world.write("nyl.toml", f'[units.Command.env]\nvalues = {{STAGE = "{template}"}}\n')
+    world.environment().unit("app", script='test "$STAGE" != dev').initialise().reconcile()
+    # The execution key covers this spec, so a unit that an earlier release deployed stays current.
+    assert template in str(world.stored("desired/units/app.yaml", "desired"))
+    for result in (world.report("validate"), world.plan(), world.report("discover")):
+        [warning] = result.diagnostics
+        assert f"`units.Command.env` passes `{template}` as literal text" in warning["message"]
