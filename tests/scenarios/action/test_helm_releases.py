@@ -51,7 +51,7 @@ def ship(github):
 def assert_live(root, image, greeting, password):
     secret = root.live("secrets/login")
     assert root.live("configmaps/web")["data"] == {"image": image, "greeting": greeting, "password": password}
-    assert b64decode(secret["data"]["password"]).decode() == password
+    assert b64decode(secret["data"]["login"]).decode() == f"payments:{password}"
     for each in (secret, root.live("persistentvolumeclaims/data")):
         assert each["metadata"]["labels"] == {"image": image}
 

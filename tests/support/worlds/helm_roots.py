@@ -42,7 +42,8 @@ resource "kubernetes_secret_v1" "login" {
     namespace = "%(namespace)s"
     labels    = { image = "%(image)s" }
   }
-  data = { username = "payments", password = var.password }
+  # With the bare password here, its mask would also hide a leak from the release.
+  data = { username = "payments", login = "payments:${var.password}" }
 }
 resource "kubernetes_persistent_volume_claim_v1" "data" {
   metadata {
