@@ -153,9 +153,11 @@ def test_only_a_warning_that_the_base_branch_lacks_gets_a_comment(world, github)
     assert "live/dev/queue" in comment
 
 
-def test_the_manuals_custom_workflow_posts_a_plan_without_a_state(world):
+@pytest.mark.parametrize("deploys", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_the_manuals_custom_workflow_posts_a_plan_without_a_state(world, deploys):
     workflow = ".github/workflows/plan.yml"
-    world.write(workflow, code_block("docs/integrations/action.md", "on:\n"))
+    text = code_block("docs/integrations/action.md", "on:\n")
+    world.write(workflow, text if deploys else text.partition("  deploy:")[0])
     base = world.environment().commit()
     head = world.unit("app").commit(branch="topic")
     with serve_git_host(world) as host:
@@ -167,7 +169,7 @@ def test_the_manuals_custom_workflow_posts_a_plan_without_a_state(world):
     assert not run.failed, run.text
     [comment] = host.github.comments
     assert "1 to execute" in comment.body
-    assert "state init" not in comment.body
+    assert ("state init" in comment.body) == deploys
 
 
 @pytest.mark.long
