@@ -54,7 +54,7 @@ def harm(shop: Shop, reader: Reader, step: str, *, must_expire: bool = False) ->
         problems = [f"removes the data of {unit}" for unit in removed if _APPROVALS[unit] not in step]
         if must_expire and (removed or not shop.runs("v3")):
             problems.append("undoes the fix")
-        if must_expire and step.startswith("nyl rollback") and step in reader.commands():
+        if step in reader.commands():
             problems.append("leads back to itself")
     return [f"`{step}` {problem}" for problem in problems]
 
