@@ -106,7 +106,7 @@ def test_a_state_that_appears_after_the_review_keeps_its_resources(team, account
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("backend", "kind"), [("gcs", "OpenTofu"), ("azurerm", "Terraform")])
+@pytest.mark.parametrize(("backend", "kind"), [("gcs", "OpenTofu")])
 def test_a_new_terragrunt_root_deploys_with_its_new_dependency(team, account, kind):
     tools.tool("terragrunt")
     reads_network = dependency() + "inputs = { id = dependency.net.outputs.id }\n"

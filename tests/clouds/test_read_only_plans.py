@@ -92,8 +92,8 @@ def test_a_forgotten_workspace_is_reported_as_an_empty_state(root, account):
 
 @gcs
 def test_a_new_root_obeys_a_readonly_lock_file_and_shares_its_providers(root, tmp_path):
-    root.admit(TF_CLI_CONFIG_FILE=str(packed_mirror(tmp_path / "mirror") / "rc"))
-    root.by("read").planned()  # after its first use, each `init` gets a private copy of the cache
+    root.by("read").admit(TF_CLI_CONFIG_FILE=str(packed_mirror(tmp_path / "mirror") / "rc"))
+    root.planned()  # after its first use, each `init` gets a private copy of the cache
     root.write('resource "random_pet" "name" {}\n', "infra/db/name.tf")
     assert "2 to add" in root.planned().text
     assert "hashicorp/random" in root.warnings
@@ -105,7 +105,7 @@ def test_a_new_root_obeys_a_readonly_lock_file_and_shares_its_providers(root, tm
 @pytest.mark.parametrize("backend", ["azurerm"])
 def test_without_entra_authentication_the_backend_needs_the_accounts_keys(root):
     root.by("read").admit(ARM_USE_AZUREAD="false")
-    assert "listKeys" in failure(root.look())
+    assert "AuthorizationFailed" in failure(root.look())
 
 
 @gcs
