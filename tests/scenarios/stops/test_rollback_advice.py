@@ -54,7 +54,8 @@ def harm(shop: Shop, reader: Reader, step: str, *, must_expire: bool = False) ->
         problems = [f"removes the data of {unit}" for unit in removed if _APPROVALS[unit] not in step]
         if must_expire and (removed or not shop.runs("v3")):
             problems.append("undoes the fix")
-        if step in reader.commands():
+        # A drift report rightly asks for another check after a manual repair.
+        if step != _VERIFY and step in reader.commands():
             problems.append("leads back to itself")
     return [f"`{step}` {problem}" for problem in problems]
 
