@@ -28,4 +28,4 @@ def record(world: World, release: str) -> None:
         run = world.start("reconcile", "-e", "dev")
         until(created.exists)
         run.send_signal(signal.SIGINT)
-        run.communicate()
+        run.communicate(timeout=50)  # A background job ignores the signal, and would record a finished apply.
