@@ -16,6 +16,7 @@ from pathlib import Path
 
 from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
+from scripts.benchmarks.aws_provider import aws_provider
 from scripts.benchmarks.charts import chart_counts, real_charts
 from scripts.benchmarks.commands import commands
 from scripts.benchmarks.images import image_plans, images
@@ -242,6 +243,7 @@ BENCHMARKS: _Groups = {
     "comments": comments,
     "hooks": hooks,
     "trees": trees,
+    "aws": aws_provider,
     "real-charts": real_charts,
     "large-chart": large_chart,
     "drivers": drivers,

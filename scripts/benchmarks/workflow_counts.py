@@ -42,7 +42,7 @@ exit $code
 
 def workflow_counts(bench: Bench) -> Iterator[Row]:
     """The plans, applies and jobs of the generated workflows for common changes."""
-    for count in (_plan_only, _base_root, _regions, _first_stage, _rollback):
+    for count in (_to_production, _plan_only, _base_root, _regions, _first_stage, _rollback):
         yield from count(bench)
 
 
@@ -57,6 +57,30 @@ def plans_in_a_row(log: Sequence[str]) -> int:
             length += 1
             candidates.clear()
     return length
+
+
+def _to_production(bench: Bench) -> Iterator[Row]:
+    stages = ("staging", "prod")
+    event = f"one root with a `data` block changes in {len(stages)} stages"
+    with open_project(bench.folder / "to-production", stages) as project:
+        data = _data_block(project.world)
+        for stage in stages:
+            declare_root(project.world, f"{stage}/app", extra=data)
+        project.deploy()
+        for stage in stages:
+            declare_root(project.world, f"{stage}/app", value="v2", extra=data)
+        project.propose()
+        yield bench.count(f"{event}: pull request", len(project.github.started), 1, " jobs")
+        yield bench.count(f"{event}: pull request", project.count("plan"), 2, " plans")
+        project.merge()
+        yield bench.count(f"{event}: merge", len(project.github.started), 4, " jobs")
+        yield bench.count(f"{event}: merge", project.count("plan"), 4, " plans")
+
+
+def _data_block(world: World) -> str:
+    outside = state_path(world, "outside/dns")
+    outside.write_text('{"version": 4}')
+    return remote_state("dns", outside)
 
 
 def _plan_only(bench: Bench) -> Iterator[Row]:
@@ -122,9 +146,7 @@ def _regions(bench: Bench) -> Iterator[Row]:
 def _first_stage(bench: Bench) -> Iterator[Row]:
     with open_project(bench.folder / "first-stage", _STAGES) as project:
         world = project.world
-        outside = state_path(world, "outside/dns")
-        outside.write_text('{"version": 4}')
-        data = remote_state("dns", outside)
+        data = _data_block(world)
         for stage in _STAGES:
             declare_root(world, f"{stage}/app", extra=data)
         project.deploy()

@@ -10,14 +10,12 @@ from pathlib import Path
 
 from scripts.soaking import releases
 from scripts.soaking.modules.catalog import MODULES
-from scripts.soaking.modules.cost import measure
 from scripts.soaking.modules.merges import play
 from scripts.soaking.modules.project import Case
-from scripts.soaking.modules.tables import approvals_table, cost_table
-from scripts.soaking.options import scratch_directory
+from scripts.soaking.modules.tables import approvals_table
 from scripts.soaking.workers import play_all
 
-_PARTS = ("unattended", "reviewed", "cpu")
+_PARTS = ("unattended", "reviewed")
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -36,9 +34,6 @@ def main(arguments: Sequence[str]) -> int:
 
     cases = [Case(options.modules, modules, release, has_reviewer) for has_reviewer in (False, True)]
     violations = _merge([case for case in cases if case.name in options.parts], options.texts)
-    if "cpu" in options.parts:
-        with scratch_directory() as directory:
-            print(*cost_table(measure(Path(directory), options.modules, release)), sep="\n")
     for violation in violations:
         print(violation)
     return 1 if violations else 0

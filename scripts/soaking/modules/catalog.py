@@ -40,12 +40,11 @@ class Module:
         return (Path(__file__).with_name("calls") / f"{self.name}.tf").read_text()
 
 
-KMS = Module("kms", Edit("Orders", "Invoices"))
 MODULES = (
     # A stop affects a whole root, so the module whose plan always varies has a separate one.
     Module("lambda", Edit("print('Hello')", "print('Welcome')"), root="function", source="src/mail/main.py"),
     Module("rds", Edit("db.t4g.small", "db.t4g.large")),
-    KMS,
+    Module("kms", Edit("Orders", "Invoices")),
     Module("vpc", Edit("search", "payments")),
     Module("s3-bucket", Edit("Suspended", "Enabled")),
     Module("ecs", Edit("web:1.0", "web:1.1")),

@@ -46,10 +46,10 @@ class Project(DeployedProject):
         self._account = account
         super().__init__(directory, case.name, case.release)
         self.world.environ |= account.settings
-        self.mirror = self.world.tmp / "providers/registry.opentofu.org"
+        mirror = self.world.tmp / "providers/registry.opentofu.org"
         # As for the other providers, a script saves each command from hashing the program.
         for program in PROVIDERS.glob("*/*/*/*/terraform-provider-*"):
-            script = self.mirror / program.relative_to(PROVIDERS)
+            script = mirror / program.relative_to(PROVIDERS)
             self.world.write(str(script), shell(f"exec {shlex.quote(str(program))}\n"), 0o755)
 
     def read_commit(self, sha: str, subject: str) -> Commit:
@@ -87,9 +87,6 @@ class Project(DeployedProject):
         command = (str(program), *arguments, "-e", ENVIRONMENT)
         return Program(command, self.world.root, self.world.environ | CREDENTIALS)
 
-    def state_file(self, root: str) -> Path:
-        return self.cloud / f"{root}.tfstate"
-
     def _declare(self) -> None:
         self.world.environment(ENVIRONMENT)
         self.world.write(f"{_SETUP}/action.yml", Path(__file__).with_name("setup.yml").read_text())
@@ -109,7 +106,7 @@ class Project(DeployedProject):
     def _declare_root(self, root: str) -> None:
         spec = {
             "source": {"path": root},
-            "backend": {"path": str(self.state_file(root))},
+            "backend": {"path": str(self.cloud / f"{root}.tfstate")},
             "env": {"optional": ["AWS_*", "HTTP_PROXY", *TOFU_SETTINGS]},
         }
         self.world.write(f"units/{root}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", root, spec))
