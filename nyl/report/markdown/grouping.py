@@ -89,7 +89,7 @@ def split_by_origin(section: EnvironmentReport) -> tuple[Outcome, Outcome]:
 
 def change_key(unit: UnitReport) -> Hashable:
     """Identify a change by its unit, resource actions and policy results. Values may differ between environments."""
-    actions = unit.resources and tuple(change.as_displayed for change in unit.resources)
+    actions = None if unit.resources is None else tuple(change.as_displayed for change in unit.resources)
     return unit.unit, unit.kind, actions, unit.destructions, policy_key(unit)
 
 
