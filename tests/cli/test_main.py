@@ -243,6 +243,18 @@ def test_a_small_character_set_spoils_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("argument", ["--help", "dév"])
+def test_python_m_nyl_matches_the_program_and_ignores_local_modules(tmp_path: Path, argument: str) -> None:
+    (tmp_path / "click.py").write_text("raise ImportError")
+    ascii_locale = {"LC_ALL": "C", "PYTHONUTF8": "0"}
+    environ = clean_environment(tmp_path / "home") | ascii_locale
+    command = [sys.executable, "-m", "nyl", argument]
+    module = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True)
+    program = nyl(argument, cwd=tmp_path, **ascii_locale)
+    assert (module.returncode, module.stdout, module.stderr) == (program.returncode, program.stdout, program.stderr)
+
+
+@pytest.mark.slow
 def test_a_bug_is_reported_with_a_file_that_holds_the_traceback(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("import sys\nsys.modules['nyl.engine.commands.status'] = None\n")
     ended = nyl("status", cwd=tmp_path, PYTHONPATH=str(tmp_path), TMPDIR=str(tmp_path))
