@@ -30,6 +30,7 @@ _INPUTS = (
     *("key", "restore-keys"),
     *("name", "path", "if-no-files-found", "overwrite"),
     *("tofu_version", "tofu_wrapper"),
+    *("role-to-assume", "aws-region"),
 )
 """GitHub's runner warns about an input that an action does not declare."""
 
