@@ -314,7 +314,9 @@ def _edit_failure(tree: CurrentTree) -> Failed:
 def planned_teardown(environment: str, tree: CurrentTree, policy: WaitPolicy) -> Planned:
     """Describe a tree's removal. The digest covers the files but not the wait policy."""
     facts = {**destination_facts(environment, tree.target), "removed": dict(tree.index.files)}
-    resources = resource_changes(tree.published.read_many(tree.index.files), {}, {})
+    resources = resource_changes(
+        tree.published.read_many(tree.index.files), {}, {}, TreeFiles.published(tree.published)
+    )
     return Planned(
         "\n".join([*_plan_lines(tree, policy), ""]), digest(facts), destructions(resources), resources, values={}
     )
