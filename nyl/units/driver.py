@@ -78,6 +78,8 @@ class ReceiptFacts:
     """Whether the unit was recorded by a release that passed empty secrets, so that its spec does not list them."""
     secret_variables: tuple[str, ...] | None = None
     """The variables from GitHub secrets that the execution received. None if there is no receipt."""
+    sensitive_reads: tuple[str, ...] = ()
+    """The names of the sensitive outputs in the Terraform states that the execution read."""
 
 
 @dataclass(frozen=True)

@@ -218,6 +218,7 @@ def receipt_checkpoint(
         secret_variables=requested_variables(document.resolved_spec, facts.secret_variables()),
         secret_ranges=facts.locate_secrets(outputs),
         artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
+        sensitive_reads=unit.rendered.sensitive_reads,
     )
     if not is_inspected:
         receipt = facts.with_secret_versions(unit.name, receipt)

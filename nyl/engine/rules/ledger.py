@@ -244,6 +244,7 @@ class Ledger(Struct, dict=True):
             uid,
             allows_empty_secrets=allows_empty,
             secret_variables=observed.receipt.secret_variables,
+            sensitive_reads=observed.receipt.sensitive_reads,
         )
 
     def provenance_of(self, unit: str) -> Provenance | None:

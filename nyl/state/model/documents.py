@@ -288,6 +288,8 @@ class Receipt(Document, frozen=True):
     """When a resource may last have been deleted or replaced, in this Terraform state or in one that it reads."""
     removed_output: bool = False
     """Whether the last change to the Terraform state's outputs was, or followed, a removal that makes readers wait."""
+    sensitive_reads: tuple[str, ...] = ()
+    """The names of the sensitive outputs in the Terraform states that the execution read."""
 
 
 class Work(StrEnum):

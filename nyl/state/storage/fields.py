@@ -271,7 +271,7 @@ _RULES: dict[type, _Rules] = {
     model.Receipt: _Rules(
         "executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
         "approval abandonedTeardown dependencyRuns secretRanges artifactSecretRanges secretVariables "
-        "secretVersions reportedRotations outputsRun outputsChangedAt replacedAt removedOutput",
+        "secretVersions reportedRotations outputsRun outputsChangedAt replacedAt removedOutput sensitiveReads",
         defaults={"versions": NODEFAULT},
         always=("dependencyRuns",),
         read=_read_receipt,

@@ -144,3 +144,9 @@ def test_a_unit_that_is_not_recorded_did_not_change() -> None:
 def test_artifacts_are_those_of_units_that_have_some() -> None:
     known = {"a": checkpoint(observed("a", receipt()), plan={"x": 1}), "b": checkpoint(observed("b", receipt()))}
     assert new_artifacts(known) == {"a": {"plan": {"x": 1}}}
+
+
+def test_a_receipt_names_the_sensitive_outputs_that_the_unit_read():
+    reader = replace(DB, rendered=replace(DB.rendered, sensitive_reads=("password",)))
+    result = receipt_checkpoint(FACTS, reader, desired(), Succeeded(), NOW, NOW)
+    assert result.observed.receipt.sensitive_reads == ("password",)

@@ -87,3 +87,12 @@ def test_a_password_that_is_first_read_by_the_apply_is_masked(world, write_reade
     log = printed(world, "reconcile")
     assert "will be read during apply" in log
     assert 'login = "db.internal ***"' in log
+
+
+@pytest.mark.long
+def test_a_password_is_masked_in_the_change_that_stops_reading_it(world, write_reader):
+    write_reader().initialise().reconcile()
+    backend = (world.root / "app/main.tf").read_text().partition("locals")[0]
+    world.write("app/main.tf", backend).commit()
+    for command in ("plan", "reconcile"):
+        assert "db.internal ***" in printed(world, command)
