@@ -1,6 +1,5 @@
 """Choose the versions of Terraform, OpenTofu and Terragrunt that jobs install."""
 
-import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import PurePosixPath
@@ -70,11 +69,15 @@ def version_scalar(version: str) -> str:
 
 
 def _pins(tool: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> list[str]:
-    """Return the versions from the files that apply to all modules or to the project, the nearest first."""
+    """Return the versions that are selected for every module or for the project, the nearest first."""
     active = [spec for spec in specs if spec.get("enabled", True)] or specs
-    modules = [directory for spec in active if (directory := module_directory(spec, folder)) is not None]
-    shared = PurePosixPath(posixpath.commonpath(modules or [folder]))
-    directories = [str(each) for each in (shared, *shared.parents) if each.name]
+    modules = sorted({directory for spec in active if (directory := module_directory(spec, folder)) is not None})
+    first, *others = (_module_pins(tool, PurePosixPath(module), folder, read) for module in modules or [folder])
+    return [version for version in first if all(version in pins for pins in others)]
+
+
+def _module_pins(tool: str, module: PurePosixPath, folder: str, read: ReadFile) -> list[str]:
+    directories = [str(each) for each in (module, *module.parents) if each.name]
     return list(selected_versions(tool, dict.fromkeys([*directories, folder, ""]), read))
 
 
