@@ -76,6 +76,7 @@ def test_a_new_root_deploys_by_its_merge_and_a_lost_state_stops_it(team, account
     assert "state is empty" in team.comment
     assert "ARM_SUBSCRIPTION_ID" not in team.comment
     assert "Error" not in team.comment
+    assert any("needs no write access" in job.text for job in team.jobs) == (account.type != "s3")
     assert team.merge(), team.log
     assert team.instances() == {"queue": 1}
 

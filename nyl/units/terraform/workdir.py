@@ -23,7 +23,7 @@ from nyl.units.commands.steps import (
     warn_about_killed_processes,
     write_private_json,
 )
-from nyl.units.context import UnitContext, filtering_capture
+from nyl.units.context import UnitContext, filtering_capture, show_progress
 from nyl.units.driver import ExecutionContext, ResolvedUnit
 from nyl.units.outcomes import FailureCategory, NativeCommand
 from nyl.units.terraform.analysis.configuration import SUFFIXES
@@ -439,6 +439,7 @@ def _initialized(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> 
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
         workdir, result = _init_with_fallback(workdir.with_variables(**variables))
         if may_lack_state and _lacks_state(workdir, result):
+            show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
             # `init` stopped before it installed the providers.
             workdir, result = _init_with_fallback(_without_backend(_assembled(workdir)), "-backend=false")
         if result.exit_code != 0:
