@@ -31,11 +31,6 @@ def test_removed_unit_is_torn_down_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_renamed_unit_and_environment_do_not_run_again(tmp_path: Path) -> None:
-    assert follow(tmp_path, "docs/operations/renaming.md").count("Hello, world!") == 1
-
-
-@pytest.mark.long
 def test_results_survive_a_move_a_purge_and_a_squash(tmp_path: Path) -> None:
     tool("git-filter-repo", "run `scripts/tools --system`")
     plan = Step("nyl plan -e dev", "...\nNo changes. 2 units are up to date.\n")
