@@ -227,6 +227,7 @@ class Pipeline:
                 for name, path in self.sources.items()
             },
             promotion_paths=self.paths,
+            config=SimpleNamespace(github=SimpleNamespace(pipelines={})),
             paths_to=lambda name: [path for path in self.paths.values() if path.to_environment == name],
         )
         return self.stages_type(SimpleNamespace(worktree=project), self._read)
