@@ -4,7 +4,7 @@ A hold would keep the volume too, but also the broken image, because one unit pu
 """
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import Enum, auto
 
 from nyl.core.codes import Code
@@ -13,6 +13,7 @@ from nyl.core.sentences import Clauses, Sentence
 from nyl.core.text import enumerated
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import UnitReport
+from nyl.state.model.promotions import PromotionRecord
 from nyl.units.outcomes import ResourceAction, ResourceChange
 
 _ANNOTATIONS = (
@@ -45,6 +46,14 @@ def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_ro
     if request.no_destroy and (has_source or has_promoted_rollback):
         return VolumeGuard.UNPROTECTED
     return VolumeGuard.NONE
+
+
+def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path: str | None, applied: int) -> bool:
+    """Return whether a run deploys a promoted rollback. `applied` is the newest sequence that earlier runs used."""
+    released = max((each.sequence for each in records if not each.rollback), default=0)
+    # Older values can remove a volume too. They count until they have run and another path has promoted a release.
+    settled = min(applied, released)
+    return any(each.path == source_path or each.sequence > settled for each in records if each.rollback)
 
 
 def loss_text(changes: Sequence[ResourceChange]) -> str:

@@ -4,6 +4,7 @@ import shlex
 
 import pytest
 
+from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Action, UnitReport
 from nyl.engine.model.stops import Cause, GrantedOptions, Stop
@@ -11,6 +12,7 @@ from nyl.engine.rules.next_steps import execution_step
 from nyl.engine.rules.permissions import Consent, Permission, check_change
 from nyl.engine.rules.volumes import (
     VolumeGuard,
+    deploys_promoted_rollback,
     keep_commands,
     loss_text,
     planned_volume_warnings,
@@ -19,6 +21,8 @@ from nyl.engine.rules.volumes import (
 )
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange, Volume
 from tests.engine.builders import KEY
+from tests.engine.promotion.records import promoted
+from tests.engine.rules.tables import table
 
 CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data", "web"))
 SETTINGS = ResourceChange("ConfigMap web/settings", ResourceAction.DELETE)
@@ -59,6 +63,21 @@ def test_only_a_guarded_volume_needs_a_digest(change, permission, cause):
 def test_no_destroy_guards_volumes_unless_it_deploys_a_release(options, has_source, has_promoted_rollback, guard):
     request = ReconcileRequest(Selection(("prod",)), **options)
     assert volume_guard(request, has_source=has_source, has_promoted_rollback=has_promoted_rollback) is guard
+
+
+@table(
+    "path, released, applied, expected",
+    {
+        "the newest promotion": ("values", 1, 2, True),
+        "values that have not run": ("values", 3, 1, True),
+        "values before the fix": ("values", 3, 2, False),
+        "the source commit": ("source", 3, 3, True),
+    },
+)
+def test_a_rollback_of_values_ends_with_a_release_on_another_path(path, released, applied, expected):
+    rollback = replace(promoted("v1", "a", rollback=True), path=path, sequence=2)
+    release = replace(promoted("v3", "b"), path="other", sequence=released)
+    assert deploys_promoted_rollback([rollback, release], "source", applied) is expected
 
 
 @pytest.mark.parametrize("guard", VolumeGuard)
