@@ -36,6 +36,12 @@ def test_a_fix_keeps_only_its_permissions(line, expected):
     assert rewritten(diagnostics=(problem,)).diagnostics[0].fix == f"`{expected or line}`"
 
 
+def test_the_approval_of_a_teardown_names_its_unit():
+    fix = Sentence(parse_command("nyl reconcile -e prod --allow-teardown"))
+    problem = Diagnostic(Code.TEARDOWN_PENDING, "Stopped.", fix, unit="cache")
+    assert rewritten(diagnostics=(problem,)).diagnostics[0].fix == f"`{ROLLBACK} --allow-teardown-of cache`"
+
+
 def test_an_overtaken_rollback_is_started_again_instead_of_its_jobs():
     (error,) = rewritten(diagnostics=overtaken_error("prod", "v2", "v3").diagnostics).diagnostics
     assert "run `nyl rollback -e prod --revision v1 --yes` and review" in error.fix
