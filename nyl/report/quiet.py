@@ -128,7 +128,7 @@ def _reconciles(diagnostic: Diagnostic) -> Iterator[CommandLine]:
 
 
 def _is_reconcile(part: object) -> bool:
-    return isinstance(part, CommandLine) and part.name in ("reconcile", "rollback")
+    return isinstance(part, CommandLine) and part.name in ("reconcile", "rollback") and not part.has("dry-run")
 
 
 def _review_needed(diagnostic: Diagnostic) -> tuple[bool, bool]:

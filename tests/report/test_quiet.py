@@ -6,9 +6,10 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
+from nyl.core.sentences import Sentence, command, commands_of
 from nyl.core.structs import replace
 from nyl.engine.commands.push_plans import PushPlan
-from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
+from nyl.engine.model.results import LEFT_OWNERSHIP_SET, Leaving, LeavingEffect, LeavingReason
 from nyl.engine.removal.leaving import leaving_warning
 from nyl.report.findings import worded_diagnostics
 from nyl.report.pushes import for_terminal, plan_chunks
@@ -52,3 +53,17 @@ def test_no_one_is_told_to_delete_the_resources_that_a_preview_shared() -> None:
     shared = warning(Code.PREVIEW_SHARED, unit="zone")
     fixes = [each.fix for each in worded_diagnostics(reconciled(), (released, shared))]
     assert fixes == ["see NYL-PREVIEW-SHARED", shared.fix]
+
+
+def test_the_combined_teardowns_of_a_rollback_are_not_a_dry_run() -> None:
+    names = ("db", "queue")
+    review = command("rollback", "dev", dry_run=True)
+
+    def pending(name: str) -> Any:
+        fix = Sentence(review, ", then ", command("rollback", "dev", allow_teardown_of=name))
+        return replace(warning(Code.TEARDOWN_PENDING, unit=name), message=Sentence(LEFT_OWNERSHIP_SET), fix=fix)
+
+    leaving = tuple(Leaving(name, LeavingReason.REMOVED, LeavingEffect.TEARDOWN) for name in names)
+    report = reconciled(*map(leaver, names), leaving=leaving, diagnostics=tuple(map(pending, names)))
+    (merged,) = quieted(report).all_diagnostics
+    assert list(commands_of(merged.fix)) == [review, command("rollback", "dev", allow_teardown_of=names)]
