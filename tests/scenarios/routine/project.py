@@ -80,7 +80,8 @@ class Project(Repository):
     def _lock_providers(self) -> None:
         """Offer each provider under several versions, and fill in the empty lock files of Terragrunt's units."""
         mirror = self.world.tmp / "providers"
-        for package in list(mirror.glob("*/hashicorp/*/*")):
+        for provider in mirror.glob("*/hashicorp/*"):
+            package = max(provider.iterdir())
             for version in _PROVIDER_VERSIONS:
                 shutil.copytree(package, package.with_name(version))
         for lock in self.world.root.glob("live/*/*/.terraform.lock.hcl"):
