@@ -26,9 +26,17 @@ class ToolVersions(Struct, frozen=True):
 
 
 def choose_versions(
-    kind: str, specs: Sequence[tuple[str, _Spec]], folder: str, read: ReadFile, files_in: ListFiles
+    kind: str,
+    specs: Sequence[tuple[str, _Spec]],
+    folder: str,
+    read: ReadFile,
+    files_in: ListFiles,
+    preferred: Iterable[str] = (),
 ) -> ToolVersions:
-    """Return the versions for one kind's units, given as names and specs, of the project in `folder`."""
+    """Return the versions for one kind's units, given as names and specs, of the project in `folder`.
+
+    The `preferred` versions take precedence over the repository's version files.
+    """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
     exact = set()
     ranges = []
@@ -44,7 +52,7 @@ def choose_versions(
     versions = sorted(exact, key=_release_order)
     if versions and not ranges:
         return ToolVersions(versions, ())
-    pins = _pins(kind, [spec for _, spec in specs], folder, read)
+    pins = [*preferred, *_pins(kind, [spec for _, spec in specs], folder, read)]
     common = _common_range([accepted for _, accepted in ranges], pins[0] if pins else None)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
     default = _default_version(kind, [*pins, *versions[-1:]], common)
@@ -52,11 +60,12 @@ def choose_versions(
     return ToolVersions([*(version for version in versions if version != default), default], sorted(rejecting))
 
 
-def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile) -> str:
+def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str] = ()) -> str:
     """Return the release for these Terragrunt units. Its step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
     supported = VersionRange.parse(">= 1.0")
-    pin = next((each for each in _pins("Terragrunt", specs, folder, read) if _releases(each) & supported), tested)
+    pins = [*preferred, *_pins("Terragrunt", specs, folder, read)]
+    pin = next((each for each in pins if _releases(each) & supported), tested)
     if EXACT_VERSION.fullmatch(pin):
         return pin
     first_release = pin + ".0" * (2 - pin.count("."))
