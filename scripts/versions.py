@@ -13,6 +13,7 @@ COMMITS = {
     "0.8.0": "9d59b77ea84a7872beb39a56c802f4b29e452130",
     "0.9.0": "9d95a52ca5dbc381edc0bdb5c9984efbb8545bbe",
     "0.10.0": "0b846fe749143d908ca68ac192d8c8f122835225",
+    "0.11.0": "bcd2184883224fd3bf40a36eae4b269e96977b94",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""

@@ -21,6 +21,7 @@ def proxied_states(world: World) -> Iterator[StateServer]:
     """Serve the states under `SERVER` to a project's units."""
     with state_server() as server:
         world.environ["HTTP_PROXY"] = server.backend("")["address"]
+        world.environ["NO_PROXY"] = "127.0.0.1"  # The simulated GitHub must not be reached through the state server.
         yield server
 
 

@@ -1,6 +1,6 @@
 """Record a release's smaller projects, each in a subdirectory of its fixture. Without names, record all of them.
 
-    .venv/bin/python -m tests.compatibility.record_projects 0.10.0 RELEASE_VENV [PROJECT]...
+    .venv/bin/python -m tests.compatibility.record_projects 0.11.0 RELEASE_VENV [PROJECT]...
 
 Give a new scenario its own project: a test restores it faster than the large project of record.py.
 """
@@ -13,6 +13,7 @@ from tests.compatibility import (
     record_builds,
     record_earlier_tags,
     record_generator,
+    record_masked_addresses,
     record_outlines,
     record_partial_override,
     record_paused,
@@ -25,6 +26,7 @@ from tests.compatibility import (
     record_rollbacks,
     record_rollout,
     record_rotation,
+    record_sensitive_reads,
     record_source_comments,
     record_summaries,
     record_terragrunt_adoption,
@@ -38,6 +40,7 @@ PROJECTS = {
     "builds": record_builds.record,
     "earlier-tags": record_earlier_tags.record,
     "generator": record_generator.record,
+    "masked-addresses": record_masked_addresses.record,
     "outlines": record_outlines.record,
     "partial-override": record_partial_override.record,
     "paused": record_paused.record,
@@ -50,6 +53,7 @@ PROJECTS = {
     "rollbacks": record_rollbacks.record,
     "rollout": record_rollout.record,
     "rotation": record_rotation.record,
+    "sensitive-reads": record_sensitive_reads.record,
     "source-comments": record_source_comments.record,
     "summaries": record_summaries.record,
     "terragrunt": record_terragrunt_adoption.record,

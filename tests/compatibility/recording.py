@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.compatibility.snapshot import FIXTURE, REMOTE_URL
-from tests.support.actions.events import Event, workflow_dispatch
+from tests.support.actions.events import Event, push, workflow_dispatch
 from tests.support.actions.runner import ActionsRunner
 from tests.support.actions.steps import StepsRun
 from tests.support.servers.github_bodies import Pull
@@ -52,3 +52,15 @@ def dispatched_step(world: World, **inputs: str) -> StepsRun:
         api = {"GITHUB_API_URL": github.address}
         runner = ActionsRunner(world.tmp, world.root, world.environ, event, variables=api)
         return runner.run_action(token=TOKEN, **inputs)
+
+
+def deploy_merge(world: World, environment: str, comment: Path, plan: Path) -> str:
+    """Deploy the last commit as the merge of a pull request with a plan comment, and return the job's log."""
+    merged = world.git("rev-parse", "HEAD")
+    inputs = {"environment": environment, "plan_file": str(plan), "require_review": "true", "allow_teardown": "true"}
+    with serve_github() as github:
+        github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
+        github.comment(comment.read_text())
+        api = {"GITHUB_API_URL": github.address}
+        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api, is_warm=True)
+        return runner.run_action(token=TOKEN, command="reconcile", **inputs).text

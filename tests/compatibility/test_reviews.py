@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.compatibility.recording import deploy_merge
 from tests.compatibility.snapshot import FIXTURE, restore, since, use_fixed_url
 from tests.support.actions.events import push
 from tests.support.actions.runner import ActionsRunner
@@ -40,18 +41,6 @@ def test_a_shown_file_allows_its_destruction(world: World, release: str, environ
     world.reconcile("-e", environment, "--allow-teardown", "--plan", plan, "--shown", shown)
 
     world.nyl("status", "-e", environment)
-
-
-def deploy_merge(world: World, environment: str, comment: Path, plan: Path) -> str:
-    """Deploy the last commit as the merge of a pull request with a plan comment, and return the job's log."""
-    merged = world.git("rev-parse", "HEAD")
-    inputs = {"environment": environment, "plan_file": str(plan), "require_review": "true", "allow_teardown": "true"}
-    with serve_github() as github:
-        github.pulls = [Pull(head_sha=merged, state="closed", merge_sha=merged)]
-        github.comment(comment.read_text())
-        api = {"GITHUB_API_URL": github.address}
-        runner = ActionsRunner(world.tmp, world.root, world.environ, push(merged), variables=api, is_warm=True)
-        return runner.run_action(token=TOKEN, command="reconcile", **inputs).text
 
 
 @since_0_2
