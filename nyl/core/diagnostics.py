@@ -54,6 +54,8 @@ class Diagnostic:
     """Whether the base branch of a planned pull request has this warning too. nyl sets it."""
     quotes_value: bool = field(default=False, compare=False)
     """Whether the message has part of a rendered value, which may be a password. A tree's index omits it."""
+    variables: tuple[str, ...] = field(default=(), compare=False)
+    """The withheld variables that this warning is about. Reports do not include them."""
 
     @property
     def subject(self) -> str | None:

@@ -3,7 +3,7 @@
 import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -120,6 +120,8 @@ class UnitContext:
     """For an execution: all files of those commits, including the files that a private checkout lacks."""
     sensitive_reads: tuple[str, ...] = ()
     """The names of the sensitive outputs in the Terraform states that the unit reads."""
+    watching_reads: Callable[[], AbstractContextManager[None]] = nullcontext
+    """See the function `watching_reads`."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -352,6 +354,11 @@ def capturing_script(context: ExecutionContext, keep: Callable[[bytes], bytes]) 
     with filtering_capture(context, read):
         yield
     commands.close()
+
+
+def watching_reads(context: ExecutionContext) -> AbstractContextManager[None]:
+    """Warn about the tracked files that a Command reads during the block, and that its `spec.files` does not cover."""
+    return context.watching_reads() if isinstance(context, UnitContext) else nullcontext()
 
 
 def reset_checkout(context: ExecutionContext) -> Failed | None:

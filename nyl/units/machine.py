@@ -52,6 +52,7 @@ def proxy_warning(spec: Mapping[str, Any], environ: Mapping[str, str], received:
         f"The runner has a proxy, but the unit did not receive {enumerated(withheld, len(withheld))}.",
         f"if the unit needs the proxy, add `variables = [{names}]` to `[runner]` in nyl.toml, or extend that list",
         Severity.WARNING,
+        variables=tuple(withheld),
     )
 
 

@@ -1,7 +1,8 @@
 """Report the runner's variables that a unit does not receive, if they would have changed its result.
 
 A variable that selects a cluster or account is a warning for every kind. A driver can add its tool's own variables, and
-stop the unit for them. Messages never contain a variable's value.
+stop the unit for them. Any other variable is reported only if a failed tool's output names it. Messages never contain a
+variable's value.
 """
 
 import re
@@ -14,7 +15,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.text import enumerated
+from nyl.core.text import enumerated, without_colours
 from nyl.project.config import ProjectConfig
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
@@ -73,6 +74,11 @@ _FROM_LOGIN_ACTIONS = (
     *("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CLOUD_PROJECT"),
 )
 """Exported to the whole job. A GitHub-hosted runner has no other account that a tool could use instead."""
+_NAME = re.compile(r"\b[A-Z][A-Z0-9_]{5,}\b(?!=)")
+"""A variable's name in a tool's output.
+
+Shorter names, such as DEBUG, are also ordinary words. With `=`, the tool echoes an assignment, as make and `set -x` do.
+"""
 
 
 class UnitOperation(Enum):
@@ -190,7 +196,8 @@ class Choices(Struct, frozen=True):
             fix = self.fix(withheld)
             if self.is_editable:
                 fix += "; a change to `spec.env` runs the unit again"
-        return Diagnostic(Code.VARIABLE_WITHHELD, f"{withheld.problem}.", fix, Severity.WARNING)
+        message = f"{withheld.problem}."
+        return Diagnostic(Code.VARIABLE_WITHHELD, message, fix, Severity.WARNING, variables=(withheld.variable,))
 
 
 def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
@@ -241,7 +248,15 @@ def database_warnings(
             "also list any variable with the user or password",
             Severity.WARNING,
             environment,
+            variables=tuple(exported),
         )
+
+
+def withheld_in_output(output: str, withheld: Collection[str], environ: Mapping[str, str]) -> Iterator[Withheld]:
+    """Yield the withheld variables that a failed tool's output names, as in `CDN_TOKEN: parameter not set`."""
+    for name in dict.fromkeys(_NAME.findall(without_colours(output))):
+        if name in withheld and environ[name] and not name.startswith("NYL_"):
+            yield Withheld.that(name, "is set and appears in the error")
 
 
 def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:

@@ -8,15 +8,11 @@ events are not conclusive, a reset scans the whole checkout.
 import os
 import posixpath
 import stat
-import struct
 import threading
-import zlib
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
-from functools import cache, cached_property
+from collections.abc import Collection, Mapping
+from functools import cached_property
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -26,24 +22,7 @@ from nyl.git.partial_clones import fetch_files
 from nyl.git.process import Gateway, GitResult, command_failed
 from nyl.git.repository import Repository
 from nyl.git.worktree.scans import Clone, GitDirectory, Stamp, index_stamps, next_file_time, remove, scan
-
-_MODIFY = 0x2
-_ATTRIB = 0x4
-_CLOSE_WRITE = 0x8
-_OPEN = 0x20
-_MOVED = 0x40 | 0x80
-_CREATE = 0x100
-_DELETE = 0x200
-_SELF = 0x400 | 0x800
-# CLOSE_WRITE also detects writes through a memory map.
-_CHANGES = _MODIFY | _ATTRIB | _CLOSE_WRITE | _MOVED | _CREATE | _DELETE | _SELF
-_DONT_FOLLOW = 0x2000000
-_BUFFER = 1 << 16
-_EVENT = struct.Struct("iIII")
-"""The watch descriptor, mask, cookie and name length of an inotify event."""
-_WATCH_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
-_watch_counts: dict[int, int] = {}
-"""The number of watched paths, by inotify descriptor."""
+from nyl.git.worktree.watching import Watch, can_watch, spare_watches, start_watch, watch_reads
 
 _SCANNING = threading.Lock()
 """Slots are reset concurrently. Serialising their scans limits peak memory."""
@@ -75,6 +54,7 @@ class CheckoutSlot:
         """When the checkout was handed over. A file that is not older can change without getting a new timestamp."""
         self._root_mode = 0
         self._watch: Watch | None = None
+        self._read_watch: Watch | None = None
         self._clones: tuple[Clone, ...] = ()
         self._metadata: dict[str, GitDirectory] = {}
         self._filtered: FilteredContents = {}
@@ -104,8 +84,10 @@ class CheckoutSlot:
                 for path in set(self._folder.iterdir()) - {self._tree, self._git_dir}:
                     remove(path)  # a unit wrote to `..`
                 written = [directory.restore() for directory in self._metadata.values()]
-                if any(written) and self._watch is not None:
-                    self._watch.forget()
+                if any(written):
+                    self._end_read_watch()  # It does not cover the new `.git` directory.
+                    if self._watch is not None:
+                        self._watch.forget()
             except OSError as error:
                 self._target = None
                 raise NylError(
@@ -117,6 +99,19 @@ class CheckoutSlot:
                 self._target = None
                 raise
         return self._tree
+
+    def watch_reads(self) -> Watch | None:
+        """Return a watch for the files that are read from now until the next reset, or None if that is not possible.
+
+        The slot closes the watch. It is reused while the directories remain, because adding thousands of them takes
+        longer than a short script, and so does waiting for the kernel to close it.
+        """
+        with self._lock:
+            if self._read_watch is None:
+                self._read_watch = watch_reads(self._tree)
+            else:
+                self._read_watch.forget()
+            return self._read_watch
 
     def close(self) -> None:
         """Stop watching and remove the slot's directory."""
@@ -371,143 +366,17 @@ class CheckoutSlot:
 
     def _watch_tree(self, baseline: Mapping[str, Stamp]) -> None:
         paths = ["", *(f"{path}/" if stamp.is_folder else path for path, stamp in baseline.items())]
-        is_complete = len(paths) <= _spare_watches()
-        watched = paths if is_complete else list(filter(_is_folder, paths))
-        self._watch = _start_watch(self._tree, watched, is_complete=is_complete)
+        is_complete = len(paths) <= spare_watches()
+        watched = paths if is_complete else ["", *(f"{path}/" for path, stamp in baseline.items() if stamp.is_folder)]
+        self._watch = start_watch(self._tree, watched, is_complete=is_complete)
 
     def _end_watch(self) -> None:
         if self._watch is not None:
             self._watch.close()
             self._watch = None
+        self._end_read_watch()
 
-
-class Watch:
-    """Reports the changes in a directory tree. Paths are relative, and those of directories end with a slash.
-
-    A directory reports nothing about a write through a hard link elsewhere. A watch that `is_complete` also covers
-    every file, which reports that it was linked. Any other watch can only tell that the tree looks unchanged.
-    """
-
-    def __init__(self, handle: int, is_complete: bool = False) -> None:
-        self._handle = handle
-        self._is_complete = is_complete
-        self._paths = zlib.compress(b"")
-        """The watched paths in the order of their descriptors, which start at 1. Each follows a NUL."""
-        _watch_counts[handle] = 0
-
-    def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB) -> bool:
-        """Watch more paths, and return whether that succeeded."""
-        add_watch = _libc().inotify_add_watch
-        prefix = os.fsencode(root) + b"/"
-        for path in paths:
-            _watch_counts[self._handle] += 1
-            mask = _CHANGES if _is_folder(path) else file_events | _DONT_FOLLOW
-            if add_watch(self._handle, prefix + os.fsencode(path), mask) != _watch_counts[self._handle]:
-                return False
-        self._paths = zlib.compress(zlib.decompress(self._paths) + os.fsencode("\0" + "\0".join(paths)), level=1)
-        return True
-
-    def changes(self) -> dict[str, bool] | None:
-        """Consume the events, and return the changed paths with whether each was a file before.
-
-        Returns None if the watch cannot tell, because it is incomplete, lost events, or a watched directory changed.
-        """
-        events = set(self._events())
-        if not events:
-            return {}
-        if not self._is_complete or any(descriptor < 0 for descriptor, _, _ in events):
-            return None
-        watched = self._watched()
-        changed = {watched[descriptor] + name for descriptor, _, name in events}
-        known = set(watched)
-        if any(_is_folder(path) or f"{path}/" in known for path in changed):
-            return None
-        return {path: path in known for path in changed}
-
-    def opened(self) -> set[Path]:
-        """Consume the events of a watch from `watch_opens`, and return the files that were opened."""
-        watched = self._watched()
-        return {Path(watched[descriptor]) for descriptor, mask, _ in self._events() if mask & _OPEN}
-
-    def is_quiet(self) -> bool:
-        """Check that no change events are pending."""
-        try:
-            return not os.read(self._handle, _BUFFER)
-        except BlockingIOError:
-            return True
-
-    def forget(self) -> None:
-        """Discard pending events."""
-        while not self.is_quiet():
-            continue
-
-    def close(self) -> None:
-        """Stop watching."""
-        del _watch_counts[self._handle]
-        os.close(self._handle)
-
-    def _watched(self) -> list[str]:
-        return os.fsdecode(zlib.decompress(self._paths)).split("\0")
-
-    def _events(self) -> Iterator[tuple[int, int, str]]:
-        """Yield the watch descriptor, mask and name of each pending event. An overflow has the descriptor -1."""
-        with suppress(BlockingIOError):
-            while data := os.read(self._handle, _BUFFER):
-                end = 0
-                while end < len(data):
-                    descriptor, mask, _, length = _EVENT.unpack_from(data, end)
-                    end += _EVENT.size + length
-                    yield descriptor, mask, os.fsdecode(data[end - length : end].rstrip(b"\0"))
-
-
-def can_watch(folder: Path) -> bool:
-    """Test whether changes produce events. Some network and overlay file systems produce none."""
-    watching = _start_watch(folder, [""])
-    if watching is None:
-        return False
-    try:
-        probe = folder / ".nyl-probe"
-        probe.write_bytes(b"")
-        probe.unlink()
-        return not watching.is_quiet()
-    finally:
-        watching.close()
-
-
-def watch_opens(files: Collection[Path]) -> Watch | None:
-    """Watch for any process that opens one of the files, or return None if that is not possible."""
-    return _start_watch(Path("/"), [str(file) for file in files], events=_OPEN)
-
-
-def _start_watch(root: Path, paths: Sequence[str], *, is_complete: bool = False, events: int = _ATTRIB) -> Watch | None:
-    """Watch the paths, or return None if inotify is unavailable or its limits are reached."""
-    try:
-        handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-    except (OSError, AttributeError):
-        return None
-    if handle < 0:
-        return None
-    watch = Watch(handle, is_complete)
-    if watch.add(root, paths, events):
-        return watch
-    watch.close()
-    return None
-
-
-@cache
-def _libc() -> Any:
-    import ctypes
-
-    return ctypes.CDLL(None, use_errno=True)
-
-
-def _spare_watches() -> int:
-    """Return how many more paths to watch at most. Half of the user's limit is left to other programs."""
-    try:
-        return int(_WATCH_LIMIT.read_bytes()) // 2 - sum(_watch_counts.copy().values())
-    except (OSError, ValueError):
-        return 0
-
-
-def _is_folder(path: str) -> bool:
-    return not path or path.endswith("/")
+    def _end_read_watch(self) -> None:
+        if self._read_watch is not None:
+            self._read_watch.close()
+            self._read_watch = None

@@ -2,6 +2,7 @@ import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -163,7 +164,7 @@ def test_all_changes_of_a_unit_are_undone_with_one_process(
 def test_a_checkout_that_is_used_once_is_neither_scanned_nor_watched(
     checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("scan", "index_stamps", "_start_watch"):
+    for name in ("scan", "index_stamps", "start_watch"):
         monkeypatch.delattr(module, name)
     checkouts.slot.close()
     assert checkouts.is_fresh()
@@ -211,10 +212,46 @@ def test_a_change_is_undone_after_events_were_lost(checkouts: Checkouts) -> None
 def test_a_change_is_undone_if_only_directories_are_watched(
     checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "_spare_watches", lambda: 0)
+    monkeypatch.setattr(module, "spare_watches", lambda: 0)
     assert checkouts.is_fresh()
     _rewrite(checkouts.tree)
     assert checkouts.is_fresh()
+
+
+@pytest.mark.linux
+def test_one_watch_reports_the_reads_of_each_use(checkouts: Checkouts) -> None:
+    assert checkouts.is_fresh()
+    watch = checkouts.slot.watch_reads()
+    assert watch is not None
+    for path in ("a/one", "README.md"):
+        assert checkouts.is_fresh()  # This reads every file.
+        assert checkouts.slot.watch_reads() is watch
+        (checkouts.tree / path).read_bytes()
+        assert watch.read_files() == {path}
+
+
+@pytest.mark.linux
+def test_reads_that_overflow_the_queue_are_omitted(checkouts: Checkouts) -> None:
+    watch = checkouts.slot.watch_reads()
+    assert watch is not None
+    for number in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
+        (checkouts.tree / ("run.sh", "README.md")[number % 2]).read_bytes()
+    (checkouts.tree / "a/one").read_bytes()
+    assert watch.read_files() == {"run.sh", "README.md"}
+
+
+@pytest.mark.parametrize("spare", [0, 1])
+def test_reads_are_not_watched_without_a_spare_watch_per_directory(
+    checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch, spare: int
+) -> None:
+    monkeypatch.setattr("nyl.git.worktree.watching.spare_watches", lambda: spare)
+    assert checkouts.slot.watch_reads() is None
+
+
+@pytest.mark.linux
+def test_reads_are_not_watched_at_the_limit_of_instances(checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("nyl.git.worktree.watching._libc", lambda: SimpleNamespace(inotify_init1=lambda _: -1))
+    assert checkouts.slot.watch_reads() is None
 
 
 def test_another_commit_applies_its_attributes_to_unchanged_files(checkouts: Checkouts) -> None:

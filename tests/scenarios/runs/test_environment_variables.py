@@ -1,5 +1,8 @@
 """Environment variables in `spec.env`."""
 
+import re
+
+from tests.support.process.processes import Invocation
 from tests.support.worlds.declarations import from_unit
 from tests.support.worlds.world import World
 
@@ -100,3 +103,49 @@ def test_a_template_in_a_default_stays_literal_and_is_reported(world: World) -> 
     for result in (world.report("validate"), world.plan(), world.report("discover")):
         [warning] = result.diagnostics
         assert f"`units.Command.env` passes `{template}` as literal text" in warning["message"]
+
+
+def _withheld(result: Invocation) -> list[tuple[str | None, str]]:
+    found = (each for each in result.diagnostics if each["code"] == "NYL-VARIABLE-WITHHELD")
+    return [(each.get("unit"), each["message"]) for each in found]
+
+
+def test_a_failure_that_names_a_withheld_variable_explains_how_to_pass_it(world: World) -> None:
+    script = 'set -u; echo "${#CDN_TOKEN}"'
+    world.environment().unit("publish", script=script, plan=script, idempotent=True).initialise()
+    world.environ["CDN_TOKEN"] = "value-of-the-token"
+    message = "CDN_TOKEN is set and appears in the error, but is not passed to the unit."
+
+    for result in (world.plan(exits=None), world.reconcile(exits=3)):
+        assert _withheld(result) == [("publish", message)]
+        assert "add it to `spec.env.optional`" in result.stdout
+        assert "value-of-the-token" not in result.stdout + result.stderr
+
+    world.unit("publish", script=script, env={"optional": ["CDN_TOKEN"]}).commit()
+    assert world.reconcile().diagnostics == []
+
+
+def test_a_failure_does_not_blame_a_variable_that_cannot_explain_it(world: World) -> None:
+    world.environ |= {"CDN_TOKEN": "value-of-the-token", "DEBUG": "1", "EMPTY_NAME": "", "NYL_SECRET_KEY": "some-value"}
+    world.environ |= {"TMPDIR": str(world.tmp), "JAVA_HOME": "/opt/java"}
+    world.environment().unit("succeeds", script="echo CDN_TOKEN")
+    world.unit("received", script="echo CDN_TOKEN; exit 1", env={"optional": ["CDN_TOKEN"]})
+    world.unit("unset", script="echo CDN_TOKEN; exit 1", env={"values": {"CDN_TOKEN": None}})
+    world.unit("words", script="echo DEBUG EMPTY_NAME NYL_SECRET_KEY NOT_EXPORTED MY_CDN_TOKEN CDN_TOKENS; exit 1")
+    world.unit("own-tmpdir", script="echo 'no space left in TMPDIR'; exit 1")
+    world.unit("assignment", script="set -x; JAVA_HOME=/usr/lib/jvm false")
+
+    result = world.initialise().reconcile(exits=3)
+
+    assert list(result.verdicts().values()).count("failed") == 5
+    assert _withheld(result) == []
+
+
+def test_a_variable_that_a_failure_names_gets_only_one_warning(world: World) -> None:
+    names = ("KUBECONFIG", "DATABASE_URL", "HTTPS_PROXY", "CONFIG")
+    world.environ |= dict.fromkeys(names, "http://127.0.0.1:9")
+    world.environment().unit("app", script=f"echo {' '.join(names)} CONFIG; exit 1").initialise()
+
+    messages = [message for _, message in _withheld(world.reconcile(exits=3))]
+
+    assert sorted(name for name in names for message in messages if re.search(rf"\b{name}\b", message)) == sorted(names)

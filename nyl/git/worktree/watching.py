@@ -1,0 +1,197 @@
+"""Watch a checkout with inotify, for the files that change and for those that are read."""
+
+import os
+import struct
+import zlib
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+_MODIFY = 0x2
+_ATTRIB = 0x4
+_CLOSE_WRITE = 0x8
+_CLOSE_NOWRITE = 0x10
+_OPEN = 0x20
+_MOVED = 0x40 | 0x80
+_CREATE = 0x100
+_DELETE = 0x200
+_SELF = 0x400 | 0x800
+# CLOSE_WRITE also detects writes through a memory map.
+_CHANGES = _MODIFY | _ATTRIB | _CLOSE_WRITE | _MOVED | _CREATE | _DELETE | _SELF
+_DONT_FOLLOW = 0x2000000
+_IS_DIRECTORY = 0x40000000
+_BUFFER = 1 << 16
+_EVENT = struct.Struct("iIII")
+"""The watch descriptor, mask, cookie and name length of an inotify event."""
+_WATCH_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
+_watch_counts: dict[int, int] = {}
+"""The number of watched paths, by inotify descriptor."""
+
+
+class Watch:
+    """Reports the changes in a directory tree. Paths are relative, and those of directories end with a slash.
+
+    A directory reports nothing about a write through a hard link elsewhere. A watch that `is_complete` also covers
+    every file, which reports that it was linked. Any other watch can only tell that the tree looks unchanged.
+    """
+
+    def __init__(self, handle: int, is_complete: bool = False) -> None:
+        self._handle = handle
+        self._is_complete = is_complete
+        self._paths = zlib.compress(b"")
+        """The watched paths in the order of their descriptors, which start at 1. Each follows a NUL."""
+        _watch_counts[handle] = 0
+
+    def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB, folder_events: int = _CHANGES) -> bool:
+        """Watch more paths, and return whether that succeeded."""
+        add_watch = _libc().inotify_add_watch
+        prefix = os.fsencode(root) + b"/"
+        for path in paths:
+            _watch_counts[self._handle] += 1
+            mask = folder_events if _is_folder(path) else file_events | _DONT_FOLLOW
+            if add_watch(self._handle, prefix + os.fsencode(path), mask) != _watch_counts[self._handle]:
+                return False
+        self._paths = zlib.compress(zlib.decompress(self._paths) + os.fsencode("\0" + "\0".join(paths)), level=1)
+        return True
+
+    def changes(self) -> dict[str, bool] | None:
+        """Consume the events, and return the changed paths with whether each was a file before.
+
+        Returns None if the watch cannot tell, because it is incomplete, lost events, or a watched directory changed.
+        """
+        events = set(self._events())
+        if not events:
+            return {}
+        if not self._is_complete or any(descriptor < 0 for descriptor, _, _ in events):
+            return None
+        watched = self._watched()
+        changed = {watched[descriptor] + name for descriptor, _, name in events}
+        known = set(watched)
+        if any(_is_folder(path) or f"{path}/" in known for path in changed):
+            return None
+        return {path: path in known for path in changed}
+
+    def opened(self) -> set[Path]:
+        """Consume the events of a watch from `watch_opens`, and return the files that were opened."""
+        watched = self._watched()
+        return {Path(watched[descriptor]) for descriptor, mask, _ in self._events() if mask & _OPEN}
+
+    def read_files(self) -> set[str]:
+        """Consume the events of a watch from `watch_reads`, and return the files that were read.
+
+        If the kernel's queue has overflowed, the later reads are missing.
+        """
+        reads = {
+            (descriptor, name)
+            for descriptor, mask, name in self._events()
+            if mask & _CLOSE_NOWRITE and not mask & _IS_DIRECTORY
+        }
+        watched = self._watched()
+        return {watched[descriptor] + name for descriptor, name in reads}
+
+    def is_quiet(self) -> bool:
+        """Check that no change events are pending."""
+        try:
+            return not os.read(self._handle, _BUFFER)
+        except BlockingIOError:
+            return True
+
+    def forget(self) -> None:
+        """Discard pending events."""
+        while not self.is_quiet():
+            continue
+
+    def close(self) -> None:
+        """Stop watching."""
+        del _watch_counts[self._handle]
+        os.close(self._handle)
+
+    def _watched(self) -> list[str]:
+        return os.fsdecode(zlib.decompress(self._paths)).split("\0")
+
+    def _events(self) -> Iterator[tuple[int, int, str]]:
+        """Yield the watch descriptor, mask and name of each pending event. An overflow has the descriptor -1."""
+        with suppress(BlockingIOError):
+            while data := os.read(self._handle, _BUFFER):
+                end = 0
+                while end < len(data):
+                    descriptor, mask, _, length = _EVENT.unpack_from(data, end)
+                    end += _EVENT.size + length
+                    yield descriptor, mask, os.fsdecode(data[end - length : end].rstrip(b"\0"))
+
+
+def can_watch(folder: Path) -> bool:
+    """Test whether changes produce events. Some network and overlay file systems produce none."""
+    watching = start_watch(folder, [""])
+    if watching is None:
+        return False
+    try:
+        probe = folder / ".nyl-probe"
+        probe.write_bytes(b"")
+        probe.unlink()
+        return not watching.is_quiet()
+    finally:
+        watching.close()
+
+
+def watch_opens(files: Collection[Path]) -> Watch | None:
+    """Watch for any process that opens one of the files, or return None if that is not possible."""
+    return start_watch(Path("/"), [str(file) for file in files], events=_OPEN)
+
+
+def watch_reads(root: Path) -> Watch | None:
+    """Watch for any process that reads a file in a checkout, or return None if that is not possible."""
+    spare = spare_watches()
+    if spare <= 0:
+        return None
+    folders = list(_folders(root))
+    if len(folders) > spare:
+        return None
+    return start_watch(root, folders, folder_events=_CLOSE_NOWRITE)
+
+
+def start_watch(
+    root: Path, paths: Sequence[str], *, is_complete: bool = False, events: int = _ATTRIB, folder_events: int = _CHANGES
+) -> Watch | None:
+    """Watch the paths, or return None if inotify is unavailable or its limits are reached."""
+    try:
+        handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+    except (OSError, AttributeError):
+        return None
+    if handle < 0:
+        return None
+    watch = Watch(handle, is_complete)
+    if watch.add(root, paths, events, folder_events):
+        return watch
+    watch.close()
+    return None
+
+
+@cache
+def _libc() -> Any:
+    import ctypes
+
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def spare_watches() -> int:
+    """Return how many more paths to watch at most. Half of the user's limit is left to other programs."""
+    try:
+        return int(_WATCH_LIMIT.read_bytes()) // 2 - sum(_watch_counts.copy().values())
+    except (OSError, ValueError):
+        return 0
+
+
+def _folders(root: Path) -> Iterator[str]:
+    """Yield a checkout's directories as `Watch` names them, without the subdirectories of `.git`."""
+    prefix = f"{root}/"
+    for folder, children, _ in os.walk(root):
+        if folder.endswith("/.git"):
+            children.clear()
+        yield f"{folder}/".removeprefix(prefix)
+
+
+def _is_folder(path: str) -> bool:
+    return not path or path.endswith("/")
