@@ -15,7 +15,7 @@ from typing import TypeVar
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.checkouts import removes_encrypted_files
-from nyl.git.worktree.watching import Watch, watch_opens
+from nyl.git.worktree.inotify import Watch, watch_opens
 from nyl.units.context import UnitContext
 from nyl.units.driver import Driver
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain

@@ -244,13 +244,13 @@ def test_reads_that_overflow_the_queue_are_omitted(checkouts: Checkouts) -> None
 def test_reads_are_not_watched_without_a_spare_watch_per_directory(
     checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
-    monkeypatch.setattr("nyl.git.worktree.watching.spare_watches", lambda: spare)
+    monkeypatch.setattr("nyl.git.worktree.inotify.spare_watches", lambda: spare)
     assert checkouts.slot.watch_reads() is None
 
 
 @pytest.mark.linux
 def test_reads_are_not_watched_at_the_limit_of_instances(checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("nyl.git.worktree.watching._libc", lambda: SimpleNamespace(inotify_init1=lambda _: -1))
+    monkeypatch.setattr("nyl.git.worktree.inotify._libc", lambda: SimpleNamespace(inotify_init1=lambda _: -1))
     assert checkouts.slot.watch_reads() is None
 
 
