@@ -23,6 +23,7 @@ from nyl.cli.shared.options import (
     text_value,
     unit_names,
     wait_lease_option,
+    yes_option,
 )
 from nyl.core.text import is_name
 
@@ -205,11 +206,17 @@ def move_command(
 @click.command("delete", epilog=examples("nyl state delete -e preview --teardown"))
 @environment_option
 @click.option("--teardown", is_flag=True, help="Tear everything down first, as `nyl teardown --all` does.")
+@yes_option
 @wait_lease_option
 @author_option
 @output_option
 def delete_command(
-    environment: str, teardown: bool, wait_lease: timedelta | None, author: "Identity | None", output: str
+    environment: str,
+    teardown: bool,
+    wait_lease: timedelta | None,
+    author: "Identity | None",
+    output: str,
+    yes: bool = False,
 ) -> "Exit":
     """Delete an environment's state. The state refs keep its history.
 
@@ -217,15 +224,23 @@ def delete_command(
     """
     from nyl.cli.shared.invocation import View, run_operation
     from nyl.cli.shared.output import Form
+    from nyl.cli.shared.questions import asks_before_losses
     from nyl.cli.signals import cancelling_signals
+    from nyl.core.exits import Exit
     from nyl.core.process.cancellation import CancellationToken
     from nyl.engine.commands.state import decommission, delete_state
+    from nyl.engine.model.requests import TeardownRequest
     from nyl.engine.model.results import ReportKind
     from nyl.engine.run.transaction import StateOperation
 
     operation = StateOperation("state-delete", environment, author, wait_lease)
     cancellation = CancellationToken()
     view = View(Form(output), environment=environment)
+    if teardown and not yes and asks_before_losses(view):
+        from nyl.cli.shared.confirmed_runs import confirm_teardown
+
+        if (refusal := confirm_teardown(TeardownRequest(environment, everything=True), view)) is not Exit.OK:
+            return refusal
     with cancelling_signals(cancellation.cancel):
         return run_operation(
             lambda workspace: decommission(workspace, operation) if teardown else delete_state(workspace, operation),

@@ -122,6 +122,8 @@ class UnitContext:
     """The names of the sensitive outputs in the Terraform states that the unit reads."""
     watching_reads: Callable[[], AbstractContextManager[None]] = nullcontext
     """See the function `watching_reads`."""
+    is_showing_plan: bool = False
+    """The driver sets this before it prints a plan. `confirm` resets it, unless the unit stops at that plan."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -253,6 +255,8 @@ class UnitContext:
     ) -> Failed | AwaitingApproval | None:
         """Check a change with `check_plan`, or else against `approved_digest`. See `ExecutionContext.confirm`."""
         stopped = self._check_change(plan, text)
+        if not isinstance(stopped, AwaitingApproval):
+            self.is_showing_plan = False
         return (self.before_effects() if self.before_effects else None) or stopped
 
     def _check_change(

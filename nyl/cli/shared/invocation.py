@@ -7,7 +7,7 @@ from functools import partial
 from itertools import chain, count
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from nyl.action.github_run import approver_lookup, on_trusted_checkout, reporting_approvers
 from nyl.cli.lazy import is_verbose
@@ -29,6 +29,7 @@ from nyl.engine.rules.approvals import ApproverLookup
 from nyl.report.documents import Target, json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.plain_progress import Arrangement, PlainProgress
+from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, ProgressMode, progress_view, streams_output
 from nyl.report.terminal import formatting_for, lines, one_line
 from nyl.report.text import report_chunks, without_streamed_output
@@ -62,6 +63,8 @@ class View(Struct, frozen=True):
     """Whether programs read the text, such as rendered manifests, so that masking would corrupt it."""
     is_inert: bool = False
     """Whether the caller has suspended workflow commands with `inert_output`."""
+    printed: PrintedWarnings = field(default_factory=PrintedWarnings)
+    """Shared by the copies of a view, and thus by all reports of a command. Only a terminal uses it."""
 
     @property
     def is_interactive(self) -> bool:
@@ -69,10 +72,24 @@ class View(Struct, frozen=True):
         return self.form is Form.TEXT and stdout_is_a_terminal()
 
 
+class Finished(Struct, frozen=True):
+    """An operation's report, and what `present` needs to print it. See `emit` for the fields."""
+
+    report: Report
+    received: Sequence[Diagnostic]
+    targets: Sequence[Target]
+    environ: Mapping[str, str]
+    public_variables: Sequence[str]
+    secrets: Sequence[str]
+    is_streamed: bool
+    """Whether the progress has shown the output of the tools."""
+
+
 class _DiagnosticCollector(Struct):
     """Forwards progress events and collects diagnostics to print at the end."""
 
     listener: Listener
+    printed: PrintedWarnings
     diagnostics: list[Diagnostic] = []
     secrets: Callable[[], Sequence[str]] = tuple
     """Returns the GitHub secrets to mask. A unit's output is already masked."""
@@ -84,7 +101,7 @@ class _DiagnosticCollector(Struct):
             event = event_without_secrets(event, secrets)
         if isinstance(event, Diagnostic):
             self.diagnostics.append(event)
-        else:
+        elif not self.printed.is_repeated_by(event):
             self.listener(event)
 
 
@@ -99,6 +116,17 @@ def run_operation(
     cancellation: CancellationToken | None = None,
 ) -> Exit:
     """Open the workspace, run an operation with progress, and print its report."""
+    return present(perform(act, kind, view, operation, cancellation), kind, view)
+
+
+def perform(
+    act: Callable[[Workspace], Report],
+    kind: ReportKind,
+    view: View,
+    operation: str | None = None,
+    cancellation: CancellationToken | None = None,
+) -> Finished:
+    """Open the workspace and run an operation with progress. An exception becomes its report."""
     workspace: Workspace | None = None
     collector: _DiagnosticCollector | None = None
     targets: Sequence[Target] = ()
@@ -113,7 +141,7 @@ def run_operation(
         targets = view.targets
         progress = _progress(view, process)
         with kept_stdout(), _runner_masks(view, environ, progress), progress:
-            collector = _DiagnosticCollector(progress)
+            collector = _DiagnosticCollector(progress, view.printed)
             is_streamed = view.unit_output and streams_output(progress, holds_output=view.holds_output)
             from nyl.core.system import Spool
 
@@ -146,21 +174,27 @@ def run_operation(
     if works_locally():
         report = local_report(report)
         received = local_diagnostics(received)
+    return Finished(report, received, targets, environ, public, secrets(), is_streamed)
+
+
+def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
+    """Print an operation's report and summary, write its report files, and return the exit code."""
     view = _with_result_layout(view, kind)
     code = emit(
-        report,
+        finished.report,
         view.form,
-        targets,
-        received=received,
-        as_text=partial(_report_text, view, is_streamed),
+        finished.targets,
+        received=finished.received,
+        as_text=partial(_report_text, view, finished.is_streamed),
         write=view.write,
-        environ=environ,
-        public_variables=public,
-        secrets=secrets(),
+        environ=finished.environ,
+        public_variables=finished.public_variables,
+        secrets=finished.secrets,
         is_data=view.is_data,
         is_quiet=view.is_interactive and view.on_terminal is not None,
+        printed=view.printed if view.is_interactive else None,
     )
-    _print_summary(report, kind, view, environ)
+    _print_summary(finished.report, kind, view, finished.environ)
     return code
 
 

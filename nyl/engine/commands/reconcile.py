@@ -30,6 +30,7 @@ from nyl.engine.prepare.project_identity import project_digest
 from nyl.engine.prepare.workspace import Workspace, commit_identity
 from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.rules.approvals import COPIED_DIGESTS, ApproverLookup, approvals_by_environment
+from nyl.engine.rules.pauses import UnconfirmedPause
 from nyl.engine.run.run import cancelled_before_start_error
 from nyl.engine.run.transaction import LeaseHook
 from nyl.engine.run.unit_options import unit_option_errors
@@ -156,6 +157,9 @@ class _Reconciler:
                 run, report = self._attempt(name, request)
             else:
                 run, report = self._invocation.with_latest_promotion(name, partial(self._attempt, name, request))
+        except UnconfirmedPause as error:
+            self._record_failure(name, error)
+            return replace(EnvironmentReport.failed(name, error), source=error.commit, pause=error.pause)
         except NylError as error:
             self._record_failure(name, error)
             return EnvironmentReport.failed(name, error)

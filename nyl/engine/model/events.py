@@ -35,6 +35,8 @@ class UnitOutput(Struct, frozen=True):
     line: str
     is_setup: bool = False
     """Whether the line only reports preparation, such as the output of `tofu init`."""
+    is_plan: bool = False
+    """Whether the line belongs to a plan, or to its policy checks, and the unit may still stop at that plan."""
 
 
 class OutputEnded(Struct, frozen=True):
@@ -71,3 +73,8 @@ class Listener(Protocol):
 
     def __call__(self, event: Event) -> None:
         """Handle one event."""
+
+
+def announcement(warning: Diagnostic) -> str:
+    """Return the line that shows a warning in a unit's output, while there is still time to cancel the run."""
+    return f"nyl: warning: {warning.message}"

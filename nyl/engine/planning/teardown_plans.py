@@ -35,6 +35,8 @@ from nyl.engine.rules.teardown import Permissions, TeardownIntent, owned_kinds, 
 from nyl.project.resources import Enforcement, Environment
 from nyl.state.model.documents import TeardownRequested
 
+_NO_PERMISSIONS = Permissions()
+
 
 def plan_teardown(
     workspace: Workspace,
@@ -42,31 +44,41 @@ def plan_teardown(
     concurrency: int | None = None,
     units: Sequence[str] = (),
     source: str | None = None,
+    permissions: Permissions = _NO_PERMISSIONS,
 ) -> Report:
     """Plan the teardown of `units`, or else of all, consumers first.
 
-    `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use.
+    `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use. `permissions` are
+    the --allow-* options of the `nyl teardown` that is about to run.
     """
     workspace.listener(Step(None, "planning"))
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
     selected = selected_environments(workspace, selection)
     named = units_by_environment(units, [environment.name for environment in selected]) or {}
-    jobs = {each.name: _section(invocation, each, named.get(each.name), source) for each in selected}
+    jobs = {each.name: _section(invocation, each, named.get(each.name), source, permissions) for each in selected}
     with closing(invocation.sources):
         return Report(ReportKind.PLAN, invocation.interleave(jobs))
 
 
 def _section(
-    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
+    invocation: Invocation,
+    environment: Environment,
+    named: frozenset[str] | None,
+    revision: str | None,
+    permissions: Permissions,
 ) -> Job[EnvironmentReport]:
     try:
-        return (yield from _plan_environment(invocation, environment, named, revision))
+        return (yield from _plan_environment(invocation, environment, named, revision, permissions))
     except NylError as error:
         return EnvironmentReport.failed(environment.name, error)
 
 
 def _plan_environment(
-    invocation: Invocation, environment: Environment, named: frozenset[str] | None, revision: str | None
+    invocation: Invocation,
+    environment: Environment,
+    named: frozenset[str] | None,
+    revision: str | None,
+    permissions: Permissions,
 ) -> Job[EnvironmentReport]:
     """Plan the teardown of the `named` units, or of all for None. Raises NylError where `nyl teardown` would."""
     workspace = invocation.workspace
@@ -76,7 +88,7 @@ def _plan_environment(
     ledger = load_ledger(store, snapshot, {}, workspace.clock.now())
     recorded = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
-    lifecycle = _request(invocation, environment, ledger, recorded, named)
+    lifecycle = _request(invocation, environment, ledger, recorded, named, permissions)
     overridden = tuple(request_warnings(ledger, named or frozenset()))
     lifecycle.agenda(ledger, named).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
@@ -109,6 +121,7 @@ def _request(
     ledger: Ledger,
     recorded: RecordedUnits,
     named: frozenset[str] | None,
+    permissions: Permissions,
 ) -> LifecycleWork:
     """Add the request to the ledger, and return the deletions that follow from it."""
     now = invocation.workspace.clock.now()
@@ -119,7 +132,7 @@ def _request(
     record = ledger.snapshot.environment_record
     deployed = Source(record.source_commit if record else "")
     facts = RunFacts.dry_run(environment.name, deployed, ledger.snapshot.desired_commit)
-    lifecycle = lifecycle_work(invocation.states, facts, Permissions(), owned_kinds(ledger.recorded))
+    lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)
     apply_protections(lifecycle, ledger, environment, recorded, intent)
     request_teardown(lifecycle, ledger, units, intent)

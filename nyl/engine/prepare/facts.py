@@ -84,6 +84,8 @@ def _recorded_titles(repository: Repository, commits: set[str]) -> dict[str, Com
 
 def _commits(section: EnvironmentReport) -> Iterator[str | None]:
     yield section.source
+    if section.pause is not None:
+        yield from (section.pause.removed_commit, section.pause.restored_commit)
     if section.incident is not None:
         yield section.incident.attempted
         if section.incident.last_complete is not None:

@@ -71,7 +71,8 @@ def cases() -> Iterator[object]:
 
 
 def test_every_cause_has_a_row() -> None:
-    assert {row.cause for row in ROWS} == set(Cause)
+    # This stop needs a keyboard, so tests/scenarios/runs/test_questions.py follows its fix.
+    assert {row.cause for row in ROWS} == set(Cause) - {Cause.UNCONFIRMED}
 
 
 def test_the_manual_and_the_schemas_list_every_cause() -> None:

@@ -1,0 +1,112 @@
+"""Ask before a reconcile or a teardown loses data, if `confirm` in nyl.toml enables that.
+
+A reconcile asks when it reaches a loss, because no initial plan can show the deletions of a later wave;
+`engine/rules/confirmations.py` describes its passes. A teardown is planned, and asks once before it starts.
+"""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from nyl.action.github_run import approver_lookup, on_trusted_checkout
+from nyl.cli.shared.invocation import Finished, View, perform, present, run_plan
+from nyl.cli.shared.questions import confirm
+from nyl.cli.signals import cancelling_signals
+from nyl.core.codes import Code
+from nyl.core.exits import Exit
+from nyl.core.process.cancellation import CancellationToken
+from nyl.core.structs import replace
+from nyl.core.text import enumerated
+from nyl.engine.commands.reconcile import reconcile
+from nyl.engine.model.requests import Confirmation, ReconcileRequest, Selection, TeardownRequest
+from nyl.engine.model.results import Report, ReportKind
+from nyl.engine.planning.teardown_plans import plan_teardown
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.rules import confirmations as rules
+from nyl.engine.rules.teardown import Permissions
+from nyl.report import questions
+from nyl.report.held_plans import HeldPlans
+from nyl.report.progress import ProgressMode
+from nyl.report.summaries import declined_summary, result_summary
+from nyl.report.terminal_layout import terminal_chunks
+
+
+def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
+    """Reconcile, and ask before each loss. Returns 2 if the person declines."""
+    request = replace(request, confirmation=Confirmation())
+    earlier = Report(ReportKind.RECONCILE)
+    plans = HeldPlans()
+    while True:
+        cancellation = CancellationToken()
+        with cancelling_signals(cancellation.cancel):
+            act = on_trusted_checkout(partial(_reconcile, request, plans))
+            finished = perform(act, ReportKind.RECONCILE, view, cancellation=cancellation)
+            question = None if cancellation.cancelled else rules.find_question(finished.report)
+            finished = replace(finished, report=rules.combined_report(earlier, finished.report))
+            if question is None:
+                summary = partial(result_summary, local=request.local)
+                return _present(finished, plans, view, terminal_chunks, summary)
+        if not _ask(question, request, finished, plans, view):
+            view.printed.add(filter(question.replaces, finished.report.all_diagnostics))
+            return _present(finished, plans, view, partial(questions.declined_results, question), declined_summary)
+        view.write("\n")
+        earlier = finished.report
+        request = rules.confirmed_request(request, earlier, question)
+        plans = HeldPlans(confirmed=question.plans.keys())
+
+
+def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
+    """Print a teardown's plan and ask. Returns 0 if the teardown may start, and otherwise the command's exit code."""
+    reports: list[Report] = []
+
+    def act(workspace: Workspace) -> Report:
+        reports.append(_plan_teardown(workspace, request))
+        return reports[0]
+
+    progress = ProgressMode.PATIENT if view.progress is ProgressMode.AUTO else view.progress
+    summary = questions.teardown_losses
+    exit_code = run_plan(
+        act, replace(view, progress=progress, on_terminal=terminal_chunks, summary=summary, holds_output=True)
+    )
+    # A unit whose plan failed still has a row, and its teardown may work. Without rows, the request itself is wrong.
+    has_rows = any(section.units for report in reports for section in report.environments)
+    if exit_code is not Exit.OK and not has_rows:
+        return exit_code
+    if not confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):
+        view.write("\nTeardown declined. No unit was torn down.\n")
+        return Exit.WAITING
+    view.write("\n")
+    return Exit.OK
+
+
+def _reconcile(request: ReconcileRequest, plans: HeldPlans, workspace: Workspace) -> Report:
+    workspace.listener = partial(plans.forward, workspace.listener)
+    return reconcile(workspace, request, approver_lookup(workspace, request))
+
+
+def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished, plans: HeldPlans, view: View) -> bool:
+    # Report files are written when the command ends.
+    shown = replace(finished, report=rules.without_waiting_warnings(finished.report, question), targets=())
+    losses = partial(questions.reconcile_losses, question, request)
+    _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
+    return confirm(f"\n{questions.reconcile_prompt(question)}")
+
+
+def _present(
+    finished: Finished,
+    plans: HeldPlans,
+    view: View,
+    layout: Callable[[Report], Iterable[str]],
+    summary: Callable[[Report], str],
+) -> Exit:
+    view = replace(view, on_terminal=lambda report: layout(plans.in_report(report)), summary=summary)
+    return present(finished, ReportKind.RECONCILE, view)
+
+
+def _plan_teardown(workspace: Workspace, request: TeardownRequest) -> Report:
+    permissions = Permissions(allow_dependents=request.allow_dependents, allow_incomplete=request.allow_incomplete)
+    selection = Selection((request.environment,))
+    report = plan_teardown(workspace, selection, request.concurrency, request.units, request.source, permissions)
+    (section,) = report.environments
+    # The plan does not apply --approve. The teardown itself reports the approvals that it lacks.
+    diagnostics = tuple(each for each in section.diagnostics if each.code is not Code.APPROVAL_MISSING)
+    return replace(report, environments=(replace(section, diagnostics=diagnostics),))

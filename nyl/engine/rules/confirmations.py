@@ -1,0 +1,168 @@
+"""Decide what a reconcile asks a person at a terminal, and how it continues after "yes".
+
+Suppose that a commit edits the script `web` and renames a resource of `database`. The first *pass*, an ordinary
+reconcile with a `Confirmation`, runs `web` and stops `database` at its plan. `find_question` finds that plan in the
+report, and `confirmed_request` approves its digest for a second pass. `combined_report` joins the two reports, so that
+`web` counts as executed. A later wave can need another question and pass.
+"""
+
+from collections.abc import Iterable, Mapping, Set
+
+from msgspec import Struct
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.exits import Exit
+from nyl.core.structs import replace
+from nyl.engine.model.requests import ApprovalChoice, Confirmation, ReconcileRequest, unit_option
+from nyl.engine.model.results import EnvironmentReport, Report, Result, UnitReport
+from nyl.engine.model.stops import Cause
+from nyl.project.resources import Enforcement
+
+Address = tuple[str | None, str | None]
+"""An environment and a unit, as a diagnostic has them."""
+
+
+class Question(Struct, frozen=True):
+    """The stops of a pass that one answer lifts."""
+
+    plans: Mapping[Address, UnitReport]
+    """The units that stopped at a plan which can lose data."""
+    pauses: Mapping[str, str]
+    """For each environment that did not run because that would undo a rollback, the rollback's run."""
+
+    def rows_of(self, section: EnvironmentReport) -> list[UnitReport]:
+        """Return a section's rows that the question is about."""
+        return [row for row in section.units if (section.environment, row.unit) in self.plans]
+
+    def replaces(self, diagnostic: Diagnostic) -> bool:
+        """Return whether a diagnostic only explains how to lift one of these stops with another command."""
+        if diagnostic.code in (Code.APPROVAL_MISSING, Code.RUN_STOPPED):
+            return (diagnostic.environment, diagnostic.unit) in self.plans
+        return _is_pause_error(diagnostic)
+
+
+def find_question(report: Report) -> Question | None:
+    """Return the question that follows a pass, if there is one."""
+    # After a failure, another pass would also retry the failed unit.
+    if report.exit is not Exit.WAITING:
+        return None
+    plans = {address: row for address, row in _rows(report).items() if _awaits_answer(row)}
+    pauses = {}
+    for section in report.environments:
+        if section.pause is not None and any(map(_is_pause_error, section.diagnostics)):
+            pauses[section.environment] = section.pause.run
+    return Question(plans, pauses) if plans or pauses else None
+
+
+def confirmed_request(request: ReconcileRequest, report: Report, question: Question) -> ReconcileRequest:
+    """Return the request for the next pass. It approves what was shown, and repeats no work of this one."""
+    environments = [section.environment for section in report.environments]
+    finished = _finished(report)
+
+    def remaining(options: Iterable[str]) -> tuple[str, ...]:
+        return tuple(each for each in options if unit_option(each, environments) not in finished)
+
+    resumed = request.confirmation.resumed if request.confirmation else frozenset()
+    return replace(
+        request,
+        # --reapply would run a unit again, and a unit that was torn down can no longer be named.
+        units=remaining(request.units) if request.reapply else request.units,
+        deletions=replace(request.deletions, teardown_of=remaining(request.deletions.teardown_of)),
+        approval=_confirmed_approvals(request.approval, report, question),
+        confirmation=Confirmation(resumed.union(question.pauses.values())),
+    )
+
+
+def combined_report(earlier: Report, later: Report) -> Report:
+    """Add the finished units of an earlier pass, and the warnings that still apply, to a later pass's report."""
+    sections = {section.environment: _finished_work(section) for section in earlier.environments}
+    for section in later.environments:
+        before = sections.get(section.environment)
+        sections[section.environment] = _combined_section(before, section) if before else section
+    return replace(later, environments=tuple(sections.values()))
+
+
+def without_waiting_warnings(report: Report, question: Question) -> Report:
+    """Return the report to show above a question. What else waits is known only after the answer."""
+    waiting = _rows(report).keys() - _finished(report) - question.plans.keys()
+
+    def is_shown(diagnostic: Diagnostic) -> bool:
+        # The person has just agreed to this, and its advice applies after the run.
+        if diagnostic.code is Code.ENVIRONMENT_RESUMED:
+            return False
+        return (diagnostic.environment, diagnostic.unit) not in waiting and not question.replaces(diagnostic)
+
+    sections = (replace(each, diagnostics=tuple(filter(is_shown, each.diagnostics))) for each in report.environments)
+    return replace(report, environments=tuple(sections))
+
+
+def _awaits_answer(row: UnitReport) -> bool:
+    if row.shown_digest is None:
+        return False
+    # The digest would also waive the policy, which the question does not mention.
+    if any(result.fails(Enforcement.APPROVAL) for result in row.policies):
+        return False
+    if row.cause is Cause.DESTRUCTIVE:
+        # `when: destructive` also stops a script whose plan lists no resources. That may be an update.
+        return bool(row.destructions) or any(change.is_destructive for change in row.resources or ())
+    return row.cause is Cause.UNCONFIRMED
+
+
+def _is_pause_error(diagnostic: Diagnostic) -> bool:
+    return diagnostic.code is Code.ENVIRONMENT_PAUSED and diagnostic.severity is Severity.ERROR
+
+
+def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Question) -> ApprovalChoice:
+    """Add the shown digests, and drop the options that would approve more in a second pass than in the first.
+
+    An approval covers only a unit that waits when its pass starts. One that began to wait during this pass has inputs
+    that the person has not seen.
+    """
+    environments = [section.environment for section in report.environments]
+    settled = _finished(report) | question.plans.keys()
+    waiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
+    unapproved = waiting - settled
+    options = []
+    for option in choice.units:
+        name, _, digest = option.partition("=")
+        address = unit_option(name, environments)
+        if address in settled:
+            continue
+        if digest or address not in unapproved:
+            options.append(option)
+    options += (f"{environment}/{unit}={row.shown_digest}" for (environment, unit), row in question.plans.items())
+    return replace(choice, units=tuple(options), everything=choice.everything and not unapproved)
+
+
+def _rows(report: Report) -> dict[Address, UnitReport]:
+    return {(section.environment, row.unit): row for section in report.environments for row in section.units}
+
+
+def _finished(report: Report) -> Set[Address]:
+    return {address for address, row in _rows(report).items() if row.is_finished}
+
+
+def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
+    """Return a section without the units that have work left, and without the diagnostics that say so."""
+    rows = tuple(row for row in section.units if row.is_finished)
+    waiting = {row.unit for row in section.units} - {row.unit for row in rows}
+    warnings = (each for each in section.diagnostics if each.severity is Severity.WARNING and each.unit not in waiting)
+    return replace(section, units=rows, diagnostics=tuple(warnings), exit_hints=())
+
+
+def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> EnvironmentReport:
+    rows = {row.unit: row for row in earlier.units if row.verdict is not Result.CURRENT or row.moved_from}
+    for row in later.units:
+        if row.unit not in rows or row.verdict is not Result.CURRENT:
+            rows[row.unit] = row
+    return replace(
+        later,
+        units=tuple(rows.values()),
+        source=later.source or earlier.source,
+        written=earlier.written | later.written,
+        imported=earlier.imported + later.imported,
+        recovered=earlier.recovered + later.recovered,
+        drift_repaired=earlier.drift_repaired + later.drift_repaired,
+        diagnostics=tuple(dict.fromkeys((*earlier.diagnostics, *later.diagnostics))),
+    )

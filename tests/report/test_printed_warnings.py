@@ -1,0 +1,42 @@
+"""A command with several reports prints each warning once."""
+
+import pytest
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.structs import replace
+from nyl.engine.model.events import Step, UnitOutput, announcement
+from nyl.report.printed_warnings import PrintedWarnings
+
+OF_UNIT = Diagnostic(Code.UNIT_FORWARD_ONLY, "it stays", "no action is needed", Severity.WARNING, "dev", "migrate")
+OF_ENVIRONMENT = Diagnostic(Code.ENVIRONMENT_PAUSED, "this plan pauses dev", "", Severity.WARNING, "dev")
+ERROR = replace(OF_UNIT, severity=Severity.ERROR)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_printed"),
+    [
+        (OF_UNIT, OF_UNIT, False),
+        (OF_UNIT, replace(OF_UNIT, unit="seed"), True),
+        (OF_UNIT, replace(OF_UNIT, fix="approve its digest"), True),
+        (OF_ENVIRONMENT, replace(OF_ENVIRONMENT, message="dev is paused"), False),
+        (OF_ENVIRONMENT, replace(OF_ENVIRONMENT, environment="prod"), True),
+        (ERROR, ERROR, True),
+    ],
+)
+def test_a_later_report_prints_only_errors_and_new_warnings(first, second, is_printed):
+    printed = PrintedWarnings()
+    assert printed.take_new([first]) == [first]
+    assert printed.take_new([second]) == [second] * is_printed
+
+
+def test_one_report_prints_all_its_warnings():
+    warnings = [OF_ENVIRONMENT, replace(OF_ENVIRONMENT, message="another")]
+    assert PrintedWarnings().take_new(warnings) == warnings
+
+
+def test_the_progress_does_not_announce_a_printed_warning():
+    printed = PrintedWarnings()
+    printed.take_new([OF_UNIT])
+    events = (UnitOutput("dev", "db", announcement(OF_UNIT)), Step("dev", "it stays"), UnitOutput("dev", "db", "ok"))
+    assert list(map(printed.is_repeated_by, events)) == [True, True, False]
