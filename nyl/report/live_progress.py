@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Self, TextIO
 from nyl.core.clock import Clock
 from nyl.core.structs import replace
 from nyl.core.text import without_colours
-from nyl.engine.model.events import Event, OutputEnded, Step, UnitEnded, UnitOutput, UnitStarted
+from nyl.engine.model.events import Event, OutputEnded, Step, UnitEnded, UnitOutput, UnitStarted, announced_message
 from nyl.report.plain_progress import WorkProgress, elapsed, event_lines
 from nyl.report.tables import verdict_color
 from nyl.report.terminal import colored, formatting_for, inert_lines, one_line, terminal_width, wrapped
@@ -29,8 +29,8 @@ _SHOWN_UNITS = 8
 class LiveProgress:
     """Shows finished, running and waiting units.
 
-    A tool's set-up output is held back and shown only if its step fails. With `holds_output`, all output is. The
-    first line of a warning is always shown. The footer appears after `delay` seconds.
+    A tool's set-up output is held back and shown only if its step fails. With `holds_output`, all output is. An
+    announced warning stays in the footer, because the report prints it. The footer appears after `delay` seconds.
 
     Lines are buffered, so that a noisy tool causes eight redraws per second instead of one per line.
     """
@@ -57,6 +57,7 @@ class LiveProgress:
         self._events: list[Event] = []
         self._buffered = 0
         self._held = defaultdict[str, deque[UnitOutput]](lambda: deque(maxlen=_MAX_HELD_LINES))
+        self._warnings: list[str] = []
         self._lock = threading.Lock()
         self._flush_lock = threading.Lock()
         self._closed = threading.Event()
@@ -94,6 +95,9 @@ class LiveProgress:
                 self._flush()
 
     def _logged(self, event: Event) -> Iterable[Event]:
+        if message := announced_message(event):
+            self._warnings.append(message)
+            return ()
         match event:
             case UnitOutput() if not self._unit_output:
                 return ()
@@ -142,6 +146,7 @@ class LiveProgress:
             done = work.done
             total = work.total
             step = work.step
+            warnings = list(dict.fromkeys(self._warnings))
             running = {unit: elapsed(now - since) for unit, since in work.running.items()}
             latest = {unit: without_colours(held[-1].line).strip() for unit, held in self._held.items()}
         busy = ["  ".join(filter(None, (unit, running.get(unit), latest.get(unit)))) for unit in {**running, **latest}]
@@ -151,6 +156,8 @@ class LiveProgress:
         shows_bar = bool(running or waiting)
         counts = f"{done} of {total} done, {len(running)} running, {waiting} waiting, {duration}"
         rows = [counts if shows_bar else f"{step} ({duration})", *(f"  {row}" for row in (*busy[:_SHOWN_UNITS], *more))]
+        with formatting_for(self._stream, self._environ):
+            rows += (line for message in warnings for line in wrapped(f"warning: {message}", "", "  "))
         return done, total if shows_bar else 0, list(map(one_line, rows))
 
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 from nyl._moved import offer_released_names, renamed
 from nyl.core.clock import Clock
 from nyl.core.text import without_colours
-from nyl.engine.model.events import Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
+from nyl.engine.model.events import Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted, announced_message
 from nyl.report.reasons import reworded
 from nyl.report.terminal import lines, one_line
 
@@ -40,7 +40,7 @@ class WorkProgress(Struct):
             case WaveStarted():
                 self._waves[event.environment] = event
                 self._ended[event.environment] = 0
-            case Step():
+            case Step() if announced_message(event) is None:
                 self.step = f"{event.environment}: {event.text}" if event.environment else event.text
 
     @property

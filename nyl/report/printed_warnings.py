@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.model.events import Event, Step, UnitOutput, announcement
+from nyl.engine.model.events import Event, announced_message
 from nyl.report.findings import displayed_severity
 
 
@@ -30,13 +30,11 @@ class PrintedWarnings(Struct):
         """Omit these from later reports, because the reader has seen them."""
         for each in diagnostics:
             self._identities.add(_identity(each))
-            self._messages.update((each.message, announcement(each)))
+            self._messages.add(each.message)
 
     def is_repeated_by(self, event: Event) -> bool:
         """Return whether a line of progress only announces a printed warning."""
-        if isinstance(event, UnitOutput):
-            return event.line in self._messages
-        return isinstance(event, Step) and event.text in self._messages
+        return announced_message(event) in self._messages
 
 
 def _identity(diagnostic: Diagnostic) -> Diagnostic:

@@ -5,7 +5,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.model.events import Step, UnitOutput, announcement
+from nyl.engine.model.events import Announcement, Step, UnitOutput
 from nyl.report.printed_warnings import PrintedWarnings
 
 OF_UNIT = Diagnostic(Code.UNIT_FORWARD_ONLY, "it stays", "no action is needed", Severity.WARNING, "dev", "migrate")
@@ -38,5 +38,7 @@ def test_one_report_prints_all_its_warnings():
 def test_the_progress_does_not_announce_a_printed_warning():
     printed = PrintedWarnings()
     printed.take_new([OF_UNIT])
-    events = (UnitOutput("dev", "db", announcement(OF_UNIT)), Step("dev", "it stays"), UnitOutput("dev", "db", "ok"))
-    assert list(map(printed.is_repeated_by, events)) == [True, True, False]
+    assert printed.is_repeated_by(UnitOutput("dev", "db", Announcement(OF_UNIT, "nyl: ")))
+    assert printed.is_repeated_by(Step("dev", Announcement(OF_UNIT)))
+    assert not printed.is_repeated_by(Step("dev", Announcement(OF_ENVIRONMENT)))
+    assert not printed.is_repeated_by(UnitOutput("dev", "db", OF_UNIT.message))

@@ -5,7 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from nyl.core.clock import SystemClock
-from nyl.engine.model.events import Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic
+from nyl.engine.model.events import Announcement, Event, Step, UnitEnded, UnitOutput, UnitStarted, WaveStarted
 from nyl.engine.model.results import Result
 from nyl.github.actions import UnitGroups
 from nyl.report.live_progress import LiveProgress
@@ -96,6 +98,19 @@ def test_the_live_view_keeps_lines_and_shows_markup_as_text(monkeypatch: pytest.
     assert "dev/database: started: not deployed yet" in text
     assert "[bold]x[/bold]\\x1b[2J" in text
     assert "\x1b[2J" not in text
+
+
+def test_the_live_view_shows_an_announced_warning_only_in_its_footer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    warning = Announcement(Diagnostic(Code.VARIABLE_WITHHELD, "KUBECONFIG is withheld", ""))
+    with_footer = io.StringIO()
+    with LiveProgress(with_footer, SystemClock()) as progress:
+        progress(UnitOutput("dev", "app", warning))
+        until_printed("warning: KUBECONFIG is withheld", with_footer)
+    only_log = io.StringIO()
+    with LiveProgress(only_log, SystemClock(), delay=3600) as progress:
+        progress(Step("dev", warning, is_lasting=True))
+    assert only_log.getvalue() == ""
 
 
 def test_off_shows_nothing() -> None:

@@ -1,11 +1,23 @@
 """Progress events emitted during a run."""
 
-from typing import Protocol
+from typing import Protocol, Self
 
 from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.model.results import Explanation, Result
+
+
+class Announcement(str):
+    """A line of progress that shows a warning while there is still time to cancel the run. The report has its fix."""
+
+    message: str
+
+    def __new__(cls, warning: Diagnostic, prefix: str = "") -> Self:
+        """Build the line from the warning's message."""
+        line = super().__new__(cls, f"{prefix}{warning.message}")
+        line.message = warning.message
+        return line
 
 
 class UnitStarted(Struct, frozen=True):
@@ -75,6 +87,9 @@ class Listener(Protocol):
         """Handle one event."""
 
 
-def announcement(warning: Diagnostic) -> str:
-    """Return the line that shows a warning in a unit's output, while there is still time to cancel the run."""
-    return f"nyl: warning: {warning.message}"
+def announced_message(event: Event) -> str | None:
+    """Return the message of the warning that an event announces, if it does."""
+    match event:
+        case UnitOutput(line=Announcement() as text) | Step(text=Announcement() as text):
+            return text.message
+    return None
