@@ -71,10 +71,14 @@ def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     """Merge the warnings about one withheld variable or file, which usually apply to every unit, and list the units."""
     groups: dict[Diagnostic, list[Diagnostic]] = {}
     for each in dict.fromkeys(diagnostics):
-        is_shared = each.code in _WITHHELD and each.severity is Severity.WARNING and each.unit
-        key = replace(each, environment=None, unit=None) if is_shared else each
-        groups.setdefault(key, []).append(each)
+        groups.setdefault(merge_key(each), []).append(each)
     return [merged(group) for group in groups.values()]
+
+
+def merge_key(diagnostic: Diagnostic) -> Diagnostic:
+    """Return a value that is equal for the diagnostics that `merged_warnings` merges."""
+    is_shared = diagnostic.code in _WITHHELD and diagnostic.severity is Severity.WARNING and diagnostic.unit
+    return replace(diagnostic, environment=None, unit=None) if is_shared else diagnostic
 
 
 def pointer_to(text: str, diagnostics: Iterable[Diagnostic]) -> str:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.events import Event, announced_message
-from nyl.report.findings import displayed_severity
+from nyl.report.findings import displayed_severity, merge_key
 
 
 class PrintedWarnings(Struct):
@@ -40,6 +40,6 @@ class PrintedWarnings(Struct):
 def _identity(diagnostic: Diagnostic) -> Diagnostic:
     # A unit's warning with another text has news, such as the digest to approve.
     if diagnostic.unit is not None or diagnostic.environment is None:
-        return diagnostic
+        return merge_key(diagnostic)
     # A plan and its result describe one fact about an environment in different tenses.
     return replace(diagnostic, message="", fix="")

@@ -10,6 +10,7 @@ from nyl.report.printed_warnings import PrintedWarnings
 
 OF_UNIT = Diagnostic(Code.UNIT_FORWARD_ONLY, "it stays", "no action is needed", Severity.WARNING, "dev", "migrate")
 OF_ENVIRONMENT = Diagnostic(Code.ENVIRONMENT_PAUSED, "this plan pauses dev", "", Severity.WARNING, "dev")
+WITHHELD = replace(OF_UNIT, code=Code.VARIABLE_WITHHELD)
 ERROR = replace(OF_UNIT, severity=Severity.ERROR)
 
 
@@ -21,6 +22,8 @@ ERROR = replace(OF_UNIT, severity=Severity.ERROR)
         (OF_UNIT, replace(OF_UNIT, fix="approve its digest"), True),
         (OF_ENVIRONMENT, replace(OF_ENVIRONMENT, message="dev is paused"), False),
         (OF_ENVIRONMENT, replace(OF_ENVIRONMENT, environment="prod"), True),
+        (WITHHELD, replace(WITHHELD, unit="web"), False),
+        (WITHHELD, replace(WITHHELD, message="another variable"), True),
         (ERROR, ERROR, True),
     ],
 )
