@@ -7,7 +7,14 @@ from pathlib import PurePosixPath
 from msgspec import Struct
 
 from nyl.project.files.version_constraints import VersionRange
-from nyl.project.files.version_files import ListFiles, ReadFile, accepted_versions, module_directory, required_version
+from nyl.project.files.version_files import (
+    ListFiles,
+    ReadFile,
+    accepted_versions,
+    module_directory,
+    nearest_version_file,
+    required_version,
+)
 from nyl.project.files.version_managers import selected_versions
 
 TESTED_VERSIONS = {"OpenTofu": "1.11.5", "Terraform": "1.15.5", "Terragrunt": "1.0.6"}
@@ -38,26 +45,55 @@ def choose_versions(
     The `preferred` versions take precedence over the repository's version files.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
+    pins = [*preferred, *_pins(kind, [spec for _, spec in specs], folder, read)]
+    pin = pins[0] if pins else ""
     exact = set()
     ranges = []
     for name, spec in specs:
-        version = required_version(kind, spec, folder, read, files_in)
+        read_module = module_reader(kind, spec, folder, read, pin)
+        version = required_version(kind, spec, folder, read_module, files_in)
         if EXACT_VERSION.fullmatch(version):
             exact.add(version)
         elif has_enabled_unit and not spec.get("enabled", True):
             # An abandoned module accepts any version, so that it cannot downgrade the others.
             ranges.append((name, VersionRange()))
         else:
-            ranges.append((name, accepted_versions(kind, spec, folder, read, files_in)))
+            ranges.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
     versions = sorted(exact, key=_release_order)
     if versions and not ranges:
         return ToolVersions(versions, ())
-    pins = [*preferred, *_pins(kind, [spec for _, spec in specs], folder, read)]
-    common = _common_range([accepted for _, accepted in ranges], pins[0] if pins else None)
+    common = _common_range([accepted for _, accepted in ranges], pin)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
     default = _default_version(kind, [*pins, *versions[-1:]], common)
     rejecting = {name for name, accepted in ranges if accepted and not accepted & common}
     return ToolVersions([*(version for version in versions if version != default), default], sorted(rejecting))
+
+
+def selected_version(kind: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> str:
+    """Return the release or series that the version files select for all these units, or ''."""
+    return next(iter(_pins(kind, specs, folder, read)), "")
+
+
+def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected: str) -> ReadFile:
+    """Return a reader that hides the constraints that a unit's tool ignores. `selected` is the version for all units.
+
+    From 1.12 on, OpenTofu obeys `required_version` only in `.tofu` files. A `.tf` file is still read, because it may
+    call a module that has one.
+    """
+    if kind != "OpenTofu":
+        return read
+    own_file = nearest_version_file(kind, module_directory(spec, folder) or "", read)
+    version = own_file.version if own_file else selected
+    if not version or _releases(version) & VersionRange.parse("< 1.12"):
+        return read
+
+    def read_module(path: str) -> bytes | None:
+        content = read(path)
+        if content and path.endswith((".tf", ".tf.json")):
+            return content.replace(b"required_version", b"ignored")
+        return content
+
+    return read_module
 
 
 def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str] = ()) -> str:
@@ -104,7 +140,7 @@ def _releases(version: str) -> VersionRange:
     return VersionRange.parse(version if EXACT_VERSION.fullmatch(version) else f"~> {version}.0")
 
 
-def _common_range(ranges: Collection[VersionRange], pinned: str | None) -> VersionRange:
+def _common_range(ranges: Collection[VersionRange], pinned: str) -> VersionRange:
     """Return the releases in all ranges. If there are none, the pinned version or else the newer ranges prevail."""
     common = VersionRange()  # It starts with all releases. A range without any is false.
     for accepted in sorted(filter(None, ranges), key=lambda each: each.end, reverse=True):
