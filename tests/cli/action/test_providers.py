@@ -44,15 +44,21 @@ def test_only_locked_providers_are_saved_and_restored(world: World) -> None:
     assert job("push") == (False, False)
 
 
-def test_a_lock_file_from_another_platform_restores_a_provider_with_its_archive(world: World) -> None:
-    cache, entry = world.root / ".nyl/units/terraform", world.tmp / "nyl-providers"
-    package = "example.com/a/b/1.0.0/linux_amd64"
+def lock_on_another_platform(world: World) -> tuple[Path, str]:
+    """Lock the provider in the directory `files` by its archive only. Return that archive and its checksum."""
     (world.tmp / "files").mkdir()
     (world.tmp / "files/program").write_text("genuine")
     archive = Path(shutil.make_archive(str(world.tmp / "archive"), "zip", world.tmp / "files"))
     checksum = hashlib.sha256(archive.read_bytes()).hexdigest()
     lock = f'provider "example.com/a/b" {{\n  version = "1.0.0"\n  hashes = ["zh:{checksum}"]\n}}\n'
     world.environment().write("a/.terraform.lock.hcl", lock)
+    return archive, checksum
+
+
+def test_a_lock_file_from_another_platform_restores_a_provider_with_its_archive(world: World) -> None:
+    cache, entry = world.root / ".nyl/units/terraform", world.tmp / "nyl-providers"
+    package = "example.com/a/b/1.0.0/linux_amd64"
+    archive, checksum = lock_on_another_platform(world)
 
     def job(number: int) -> list[bool]:
         """Return whether the job started with the package and the archive. It downloads them otherwise."""
@@ -77,6 +83,37 @@ def test_a_lock_file_from_another_platform_restores_a_provider_with_its_archive(
     (entry / package / "program").write_text("altered")
     shutil.make_archive(str(entry / "archives" / checksum), "zip", entry / package)
     assert job(3) == [False, False]
+
+
+@pytest.mark.parametrize(
+    ("platform", "is_complete", "is_advised"),
+    [
+        pytest.param("linux_arm64", False, True, id="incomplete"),
+        pytest.param("linux_arm64", True, False, id="complete"),
+        pytest.param("linux\n::error::forged", False, False, id="workflow command"),
+    ],
+)
+def test_a_plain_log_line_explains_how_to_complete_a_lock_file(
+    world: World, capsys: pytest.CaptureFixture[str], platform: str, is_complete: bool, is_advised: bool
+) -> None:
+    archive, checksum = lock_on_another_platform(world)
+    entry = world.tmp / "nyl-providers"
+    package = shutil.copytree(world.tmp / "files", entry / "example.com/a/b/1.0.0" / platform)
+    (entry / "archives").mkdir()
+    shutil.copy(archive, entry / f"archives/{checksum}.zip")
+    if is_complete:
+        lock = world.root / "a/.terraform.lock.hcl"
+        lock.write_text(lock.read_text().replace("[", f'["{package_checksum(package)}", '))
+
+    process = Surroundings(world.environ | {"RUNNER_TEMP": str(world.tmp)}, world.root, SystemClock())
+    with chdir(world.root), cached_providers(process):
+        assert providers_in(world.root / ".nyl/units/terraform/plugins") == {"example.com/a/b/1.0.0"}
+    advice = (
+        "A lock file lacks the linux_arm64 checksum of example.com/a/b 1.0.0, which slows down every job. Run "
+        "`terraform providers lock -platform=linux_arm64`, or the same with `tofu`, in each root module that uses this "
+        "provider, and commit the lock files.\n"
+    )
+    assert capsys.readouterr().out == (advice if is_advised else "")
 
 
 def lock_roots(world: World, providers: Sequence[str]) -> None:
