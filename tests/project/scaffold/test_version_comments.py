@@ -1,0 +1,108 @@
+"""The comment after nyl's pin, which lets Renovate and Dependabot follow its releases."""
+
+import json
+
+import pytest
+
+from nyl.project.scaffold.github_workflows import place_workflows, with_version_comment
+from nyl.project.scaffold.workflow_check import github_files
+from nyl.project.scaffold.workflow_templates import PLAN_WORKFLOW, Usage, pins, with_pins
+from nyl.project.scaffold.workflow_updates import apply_update, plan_update
+from tests.engine.projects import workspace
+from tests.support.worlds.world import World
+
+PLAN_ONLY = Usage(deploys=False)
+
+
+@pytest.fixture
+def world(tmp_path):
+    return World(tmp_path)
+
+
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    """Return a function that records an installation from Git, as uv and pip do."""
+    metadata = tmp_path / "site/nyl-1.dist-info"
+    metadata.mkdir(parents=True)
+    monkeypatch.syspath_prepend(metadata.parent)
+
+    def record(commit, revision=None):
+        vcs = {"vcs": "git", "commit_id": commit} | ({"requested_revision": revision} if revision else {})
+        (metadata / "direct_url.json").write_text(json.dumps({"url": "https://github.com/acme/nyl", "vcs_info": vcs}))
+
+    return record
+
+
+def initialize(world, usage=PLAN_ONLY):
+    return place_workflows(workspace(world).repository, world.root, usage=usage)
+
+
+def repin(world, pin, newline=b"\n"):
+    content = (world.root / PLAN_WORKFLOW).read_bytes()
+    world.write(PLAN_WORKFLOW, with_pins(content, {b"acme/nyl": pin.encode()}).replace(b"\n", newline))
+
+
+def update(world):
+    opened = workspace(world)
+    planned = plan_update(opened.repository, opened.worktree, None, lambda _: Usage())
+    apply_update(world.root, planned)
+    return planned
+
+
+def nyl_pins(world):
+    found = (pins(content).get(b"acme/nyl") for content in github_files(world.root).values())
+    return {pin.decode() for pin in found if pin}
+
+
+@pytest.mark.parametrize(
+    ("revision", "comment"),
+    [("v1.0.0", " # v1.0.0"), ("refs/tags/v1.0.0", " # v1.0.0"), (None, ""), ("main", ""), ("v1.0.0-fixes", "")],
+)
+def test_only_an_installed_release_is_named(install, revision, comment):
+    install("a1", revision)
+    assert with_version_comment("acme/nyl@a1", {}) == f"acme/nyl@a1{comment}"
+    assert with_version_comment("acme/nyl@b2", {}) == "acme/nyl@b2"
+    assert with_version_comment("fork/nyl@a1", {}) == "fork/nyl@a1"
+
+
+def test_an_upgrade_moves_the_comment_with_the_pin_and_reports_only_the_pin(world, install):
+    install("a1", "v1.0.0")
+    assert initialize(world).action == "acme/nyl@a1"
+    assert nyl_pins(world) == {"a1 # v1.0.0"}
+
+    install("b2", "v2.0.0")
+    planned = update(world)
+    assert planned.action == "acme/nyl@b2"
+    assert [change.needs_review for change in planned.changes] == [False]
+    assert nyl_pins(world) == {"b2 # v2.0.0"}
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"], ids=["LF", "CRLF"])
+@pytest.mark.parametrize(
+    ("installation", "reviews", "pin"),
+    [
+        pytest.param(("a1", "v1.0.0"), [True], "a1 # v1.0.0", id="older"),
+        pytest.param(("b2", "v2.0.0"), [], "b2 # v2.0.0", id="same"),
+        pytest.param(("c3", "v3.0.0"), [True], "c3 # v3.0.0", id="newer"),
+        pytest.param(("b2",), [], "b2 # v2.0.0", id="untagged at the same commit"),
+        pytest.param(("c3",), [True], "c3", id="untagged at another commit"),
+    ],
+)
+def test_a_bots_comment_stays_with_its_commit(world, install, newline, installation, reviews, pin):
+    install("a1", "v1.0.0")
+    initialize(world)
+    repin(world, "b2 # v2.0.0", newline)
+    install(*installation)
+    assert [change.needs_review for change in update(world).changes] == reviews
+    assert nyl_pins(world) == {pin}
+
+
+def test_a_comment_that_was_added_to_a_bare_pin_is_kept_and_reaches_new_workflows(world, install):
+    install("a1")
+    initialize(world)
+    assert nyl_pins(world) == {"a1"}
+    repin(world, "a1 # v1.0.0")
+    assert not update(world).changes
+
+    assert initialize(world, Usage()).written
+    assert nyl_pins(world) == {"a1 # v1.0.0"}
