@@ -168,6 +168,8 @@ class DisplayMasker(Masker):
         self.secrets = secrets
         self.portable = Masker(secrets._known.secrets)
         """Omits the values of `hide_variables`, which differ between the job that plans and the job that applies."""
+        self.unhashable = Masker(secrets._known.secrets)
+        """The secrets and their hidden members, which a published hash would allow someone to guess."""
         self._names = names
         self._combined: tuple[_SecretSet, tuple[str, ...], _SecretSet] = (self._known, (), self._known)
         """The own secrets and the requested values when they were last combined, and the result."""
@@ -181,6 +183,8 @@ class DisplayMasker(Masker):
         """Mask values in text only."""
         super().add(*values)
         self.portable.add(*values)
+        members = {part for secret in self.secrets._known.secrets for part in _with_parts(secret)}
+        self.unhashable.add(*members.intersection(values))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
         """Mask the values of secret variables in text only. See `secret_texts`."""
@@ -354,18 +358,26 @@ class RunnerValues:
 
 
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
-    """Mask a resource address in the same way in every job, because published plans are compared with fresh ones."""
+    """Mask a resource address in the same way in every job, because published plans are compared with fresh ones.
+
+    A key from a sensitive output or a runner value gets a suffix that identifies it, as in `disk["***"] (3285d39e)`.
+    """
+    identity = _unhashable(masker).mask(address)
     text = _portable(masker).mask(address)
     hidden = runner_values.mask_data(text) if runner_values else text
-    return text if hidden == text else f"{hidden} ({digest(text)[-8:]})"
+    return hidden if hidden == identity else f"{hidden} ({digest(identity)[-8:]})"
 
 
 def is_ambiguous(address: str, masker: Masker) -> bool:
     """Return whether `mask_address` can return the same text for another address.
 
-    A suffix keeps runner values apart. A secret gets none, because a short one could be guessed from it.
+    A key from `env.secrets` gets no suffix, because a short one could be guessed from it.
     """
-    return MASK in _portable(masker).mask(address)
+    return MASK in _unhashable(masker).mask(address)
+
+
+def _unhashable(masker: Masker) -> Masker:
+    return masker.unhashable if isinstance(masker, DisplayMasker) else masker
 
 
 def _portable(masker: Masker) -> Masker:
@@ -397,7 +409,8 @@ class _SecretSet:
         forms: Collection[str] = self._whole.union(*map(_member_forms, secrets))
         if is_displayed:
             forms = hidden_in_display(forms, secrets)
-        self.forms = sorted(forms, key=len, reverse=True)
+        # The last line of a wrapped encoding can be a single letter.
+        self.forms = sorted((form for form in forms if len(form) >= SHORTEST_MASKED), key=len, reverse=True)
         self.longest = len(self.forms[0]) if self.forms else 0
 
     @cached_property
@@ -495,8 +508,7 @@ def _items(value: Any) -> Iterable[Any]:
 def _forms(secret: str) -> frozenset[str]:
     lines = [line.strip() for line in _LINE_ENDS.split(secret) if not _ARMOUR.fullmatch(line.strip())]
     parts = {secret, secret.strip(), *lines, *url_passwords(secret)}
-    forms = {form for part in parts if len(part) >= SHORTEST_MASKED for form in _encodings(part)}
-    return frozenset(form for form in forms if len(form) >= SHORTEST_MASKED)
+    return frozenset(form for part in parts if len(part) >= SHORTEST_MASKED for form in _encodings(part))
 
 
 @lru_cache(maxsize=4096)

@@ -1,6 +1,7 @@
 """A release's review of a masked address approves the deletion that it showed, and no other."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -44,10 +45,23 @@ def disks(states: StateServer) -> set[str]:
 
 
 @pytest.mark.every_release
-def test_a_plan_comment_and_a_plan_file_allow_their_deletion(world: World, states: StateServer, recorded: Path) -> None:
+def test_a_plan_file_allows_its_deletion(world: World, states: StateServer, recorded: Path) -> None:
+    plan = recorded / "plan.json"
+
+    world.reconcile("--plan", plan, "--shown", plan)
+
+    assert disks(states) == {"payments"}
+
+
+def test_a_comment_allows_its_deletion_unless_its_address_has_no_suffix(
+    world: World, states: StateServer, recorded: Path, release: str
+) -> None:
     log = deploy_merge(world, "dev", recorded / "comment.md", recorded / "plan.json")
 
-    assert "The plan comment of #7 showed destructive changes" in log
+    if release == "0.11.0":
+        assert disks(states) == {"payments", "invoices"}
+        [digest] = set(re.findall(r"data=sha256:\w+", log))
+        world.reconcile("--plan", recorded / "plan.json", "--approve", digest)
     assert disks(states) == {"payments"}
 
 
@@ -59,5 +73,5 @@ def test_a_plan_file_allows_no_other_deletion_with_the_same_masked_address(
 
     ended = world.reconcile("--plan", plan, "--shown", plan, exits=2)
 
-    assert "a review covers a masked address only if the whole plan is unchanged" in ended.stdout
+    assert 'it would also delete `terraform_data.disk["***"] (' in ended.stdout
     assert disks(states) == {"payments", "shipping"}

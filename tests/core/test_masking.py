@@ -4,7 +4,9 @@ import base64
 import html
 import json
 import re
+import string
 import textwrap
+from random import Random
 from urllib.parse import quote, quote_plus
 
 import pytest
@@ -230,3 +232,44 @@ def test_an_address_stays_unique_and_ignores_the_secrets_of_other_units() -> Non
 
     assert re.fullmatch(r'dns\.a\["\*\*\*"\] \(\w{8}\)', masked("example.com", {}))
     assert masked("eu-west-1", {"OTHER": "eu-west-1"}) == 'dns.a["eu-west-1"]'
+
+
+@pytest.mark.parametrize("secret", ["orders", '["orders", "search"]'])
+def test_a_key_from_a_secret_gets_no_suffix_even_if_terraform_marks_it_as_sensitive(secret: str) -> None:
+    masker = tool_masker([secret], {}, (), ())
+    masker.hide("orders", "invoices")
+    assert mask_address('disk.a["orders"]', masker, None) == 'disk.a["***"]'
+    assert re.fullmatch(r'disk\.a\["\*\*\*"\] \(\w{8}\)', mask_address('disk.a["invoices"]', masker, None))
+
+
+CREDENTIALS = {
+    "google": '{"type": "service_account", "project_id": "shop", "private_key_id": "%s"}',
+    "kubeconfig": '{"apiVersion": "v1", "kind": "Config", "users": [{"name": "ci", "user": {"token": "%s"}}]}',
+    "yaml kubeconfig": "apiVersion: v1\nkind: Config\nusers:\n- name: ci\n  user:\n    token: %s\n",
+    "azure": '{"clientId": "0b1f6471-1bf0-4dda-aec3-111122223333", "clientSecret": "%s"}',
+    "docker": '{"auths": {"registry.example.com": {"auth": "%s"}}}',
+    "hcl list": '["%s", "b"]',
+    "token": "%s",
+}
+
+
+@pytest.mark.parametrize("kind", CREDENTIALS)
+def test_no_credential_masks_ordinary_letters(kind: str) -> None:
+    random = Random(kind)
+    for length in range(8, 168):
+        member = "".join(random.choices(string.ascii_letters + string.digits, k=length))
+        secret = CREDENTIALS[kind] % member
+        # These words include the last line of the member's wrapped encoding, if it is short.
+        encoded = base64.b64encode(member.encode()).decode()
+        words = " ".join(encoded[start : start + 3] for start in range(len(encoded)))
+        ordinary = f"terraform_data.backup will be destroyed {string.ascii_letters} {words}"
+        assert Masker([secret]).mask(ordinary) == ordinary, secret
+        assert tool_masker([secret], {}, [secret], ()).mask(ordinary) == ordinary, secret
+
+
+@pytest.mark.parametrize(
+    "passed", [{"API_TOKEN": "canary-one"}, {"DATABASE_URL": "postgres://app:canary-one@db/app"}], ids=["name", "url"]
+)
+def test_a_tool_s_masker_hides_the_secrets_in_runner_variables(passed: dict[str, str]) -> None:
+    masker = tool_masker((), passed | {"REGION": "eu-central-1"}, ["canary-two"], ())
+    assert masker.mask("canary-one canary-two eu-central-1") == "*** *** eu-central-1"

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence, Set
 from contextlib import closing, suppress
 
 from nyl.core.diagnostics import NylError
+from nyl.core.masking import MASK
 from nyl.core.structs import replace
 from nyl.engine.model.requests import PlanRequest, Selection
 from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
@@ -47,13 +48,14 @@ def shared_destructions(
     """Return the proposed changes that can lose data, and that the base's plan has too."""
     # The objects that a failed apply left behind must not make its fix wait.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
-    # A plan does not list a moved resource's old address, so its type has to identify it, as it does a masked one.
+    # A plan does not list a moved resource's old address, so its type has to identify it. The same goes for a masked
+    # address, even with a suffix, because only one of the two plans may mask it.
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
     unmatched = {_type_and_action(change) for change in waiting.difference(proposed)}
-    masked_at_base = {_type_and_action(change) for change in waiting if change.plan}
+    masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
     shared = []
     for change in lost_resources(proposed):
-        candidates = unmatched if change.address in moved or change.plan else unmatched & masked_at_base
+        candidates = unmatched if change.address in moved or MASK in change.address else unmatched & masked_at_base
         if change in waiting or _type_and_action(change) in candidates:
             shared.append(change)
     return tuple(shared)

@@ -124,10 +124,51 @@ def test_a_bot_s_merge_approves_no_masked_deletion():
     assert check_change(plan, by_comment(plan, plan, is_unattended=True))
 
 
-@pytest.mark.parametrize("source", ["public", "github", "variable"])
+@pytest.mark.parametrize("source", ["public", "sensitive", "github", "variable"])
 def test_the_remainder_of_a_plan_with_unique_addresses_is_covered(source):
     hidden = dict.fromkeys(WORDS, source)
     assert not stopped_by(published(*map(entry, WORDS), hidden=hidden), published(entry("payments"), hidden=hidden))
+
+
+def test_a_key_from_a_sensitive_output_stops_the_same_plans_as_a_public_one():
+    random = Random(0)
+    keys = dict.fromkeys(WORDS, "sensitive")
+    for _ in range(100):
+        # A masked attribute name still needs an unchanged plan.
+        plans = [plan for plan in similar_plans(random) if not any(map(has_masked_attribute, plan))]
+        if len(plans) == 2:
+            expected = stopped_by(*(published(*plan, hidden={}) for plan in plans))
+            assert stopped_by(*(published(*plan, hidden=keys) for plan in plans)) == expected, plans
+
+
+def has_masked_attribute(resource):
+    return not set(WORDS).isdisjoint(resource["change"]["after"] or ())
+
+
+@pytest.mark.parametrize(
+    ("reviewed", "fresh", "waits"),
+    [
+        ([entry("payments", "update"), entry("shipping", "update")], [entry("shipping", "update")], False),
+        ([entry("payments"), entry("web", "create")], [entry("payments")], False),
+        ([entry("payments")], [entry("shipping")], True),
+        ([entry("payments")], [entry("payments"), entry("shipping")], True),
+        (
+            [entry("payments", "update"), entry("shipping", "update")],
+            [entry("payments", "update", "zone"), entry("shipping", "update")],
+            True,
+        ),
+    ],
+    ids=["fewer updates", "fewer other changes", "swapped deletion", "added deletion", "added attribute"],
+)
+def test_a_suffix_identifies_a_key_from_a_sensitive_output(reviewed, fresh, waits):
+    plans = (published(*plan, hidden=dict.fromkeys(WORDS, "sensitive")) for plan in (reviewed, fresh))
+    assert {"plan", "unattended"} & stopped_by(*plans) == ({"plan", "unattended"} if waits else set())
+
+
+def test_a_waiting_deletion_stays_pending_if_only_one_of_the_plans_masks_its_key():
+    plans = [published(entry("payments"), hidden=hidden).resources for hidden in ({}, {"payments": "sensitive"})]
+    for proposed, at_base in (plans, plans[::-1]):
+        assert shared_destructions(proposed, at_base) == proposed
 
 
 def test_an_unattended_run_accepts_another_secret_value():

@@ -1,4 +1,4 @@
-"""Resources whose keys are sensitive elsewhere in the module, with OpenTofu and the generated workflows."""
+"""Resources whose keys are sensitive elsewhere in the module, with the real tools and the generated workflows."""
 
 import json
 import re
@@ -31,15 +31,21 @@ def disks(world):
 
 
 @pytest.fixture
-def deployed(world):
+def kind():
+    return "OpenTofu"
+
+
+@pytest.fixture
+def deployed(world, kind):
     tools.tofu()
+    tools.terraform()
     specs = {
         "sizes": {"outputs": {"size": {"type": "string"}}},
         "data": {"variables": {"size": from_unit("sizes", "size")}},
     }
     for name, spec in specs.items():
         root = {"source": {"path": name}, "backend": {"path": str(world.tmp / f"{name}.tfstate")}}
-        world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OpenTofu", name, root | spec))
+        world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", kind, name, root | spec))
     world.write("data/main.tf", BACKEND + LOGINS).write("data/disks.tf", DISKS)
     size(teams(world, "payments", "invoices"), "small").environment().nyl("init", "--github")
     world.initialise().reconcile()
@@ -58,6 +64,19 @@ def test_an_unchanged_masked_deletion_deploys_by_its_merge_also_after_a_producer
     assert github.merge(), github.log
     assert disks(world) == {"payments": "large"}
     assert not any("invoices" in comment.body for comment in github.api.comments)
+
+
+@pytest.mark.parametrize("kind", ["OpenTofu", pytest.param("Terraform", marks=pytest.mark.long)])
+def test_a_merge_deploys_masked_keys_although_each_job_has_another_build_time(deployed, github):
+    time = deployed.tmp / "build-time"
+    archive = f'resource "terraform_data" "archive" {{\n  for_each = toset(local.teams)\n  input = file("{time}")\n}}\n'
+    teams(deployed, "payments").write("data/archive.tf", archive)
+    time.write_text("10:00")
+    assert github.propose(), github.log
+    assert not any("invoices" in comment.body for comment in github.api.comments)
+    time.write_text("10:05")
+    assert github.merge(), github.log
+    assert disks(deployed).keys() == {"payments"}
 
 
 @pytest.mark.long
