@@ -25,6 +25,7 @@ from nyl.units.terraform.changes import (
     stops_readers,
 )
 from nyl.units.terraform.failures import command_error
+from nyl.units.terraform.helm_releases import without_quoted_objects
 from nyl.units.terraform.options import lock_options
 from nyl.units.terraform.ownership import (
     claim_new_state,
@@ -177,7 +178,7 @@ class ApplyMessages:
         self.actions.note(kind, message.get("hook", {}))
         if "state" in message:  # this is the only remaining copy
             return f"{message['@message']}\n{_json(message['state'])}"
-        return None if kind in _REDUNDANT_MESSAGES else str(message["@message"])
+        return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
 
     def _note_creation(self, hook: Mapping[str, Any], *, is_complete: bool) -> None:
         if hook.get("action") in ("create", "replace"):
@@ -398,7 +399,8 @@ def _json(value: Any) -> str:
 
 
 def _diagnostic_lines(diagnostic: Mapping[str, Any]) -> Iterator[str]:
-    yield from ("", f"{diagnostic['severity'].capitalize()}: {diagnostic['summary']}", "")
+    summary = without_quoted_objects(diagnostic["summary"])  # version 2 of the Helm provider has the whole error here
+    yield from ("", f"{diagnostic['severity'].capitalize()}: {summary}", "")
     if "address" in diagnostic:
         yield f"  with {diagnostic['address']},"
     if "range" in diagnostic:
@@ -409,4 +411,4 @@ def _diagnostic_lines(diagnostic: Mapping[str, Any]) -> Iterator[str]:
         yield from (f"{number:>4}: {line}" for number, line in enumerate(code, snippet.get("start_line", 1)))
         yield from (f"    {value['traversal']} {value['statement']}" for value in snippet.get("values") or ())
         yield ""
-    yield from diagnostic.get("detail", "").splitlines()
+    yield from without_quoted_objects(diagnostic.get("detail", "")).splitlines()

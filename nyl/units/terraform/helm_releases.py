@@ -1,7 +1,7 @@
-"""Hide the `metadata` of each `helm_release` in a plan's text.
+"""Hide the values of a `helm_release` where they are repeated: in its `metadata`, and in the objects of an error.
 
-The provider repeats the installed values and notes there, without their sensitive marks. Masking cannot find them,
-because the state marks a whole YAML document, while the plan prints its members in another format.
+Neither has sensitive marks. Masking cannot find the values, because the state marks a whole YAML document, while plans
+and errors print its members in another format.
 """
 
 import re
@@ -10,7 +10,48 @@ from collections.abc import Iterable, Iterator
 _RELEASE = re.compile(rb'^.{0,4}resource "helm_release" .*\n(?:(?!\S| {1,2}# ).*\n?)*', re.MULTILINE)
 """A release's block, up to the next heading or unindented line. A truncated plan has no closing brace."""
 _ATTRIBUTE = re.compile(rb"[ ~+-]*(\w+) +[={]")
-_NOTICE = b"    # (hidden by nyl, because it can contain sensitive values)"
+_HIDDEN = "(hidden by nyl, because it can contain sensitive values)"
+_NOTICE = f"    # {_HIDDEN}".encode()
+
+# The tool wraps a plan's errors, so any space can be a line break.
+_INVALID_OBJECT = re.compile(r""":\s+Invalid\s+value:\s+(?="\{|"map\[|[\w.&*]*[{\[])""")
+"""Precedes an object in JSON, in a string, or in Go's syntax, which servers before Kubernetes 1.34 use."""
+_TOKEN = re.compile(r'"(?:\\.|[^"\\])*"?|[{}\[\]:]', re.DOTALL)
+_UNQUOTED_VALUES = (
+    re.compile(r"(\bmap:\s+)map\[.*?\](?=\s+does\s+not\s+contain\s+declared\s+merge\s+key)", re.DOTALL),
+    re.compile(r"(order\s+in\s+patch\s+list:\s+)\[.*?\](?=\s+doesn't\s+match\s+\$setElementOrder)", re.DOTALL),
+    re.compile(r"(pod\s+updates\s+may\s+not\s+change\s[^)]*\)[^)]*\)\n).*?(?=\n && |\n\n|\n?\Z)", re.DOTALL),
+)
+"""A list item without a name, a list with a duplicate, and a Pod's diff. Only the text after them marks their end."""
+
+
+def without_quoted_objects(error: str) -> str:
+    """Replace the Kubernetes objects that an error quotes with a notice. Its fields and reasons remain.
+
+    A pod template has the containers' environment variables, and a rejected patch has a whole Secret.
+    """
+    shown = []
+    done = 0
+    while label := _INVALID_OBJECT.search(error, done):
+        shown += [error[done : label.end()], _HIDDEN]
+        done = _end_of_object(error, label.end())
+    error = "".join([*shown, error[done:]])
+    for pattern in _UNQUOTED_VALUES:
+        error = pattern.sub(rf"\1{_HIDDEN}", error)
+    return error
+
+
+def _end_of_object(error: str, start: int) -> int:
+    """Return the position of the colon before the reason. A truncated object ends with the text."""
+    depth = 0
+    for token in _TOKEN.finditer(error, start):
+        if token[0] in ("{", "["):
+            depth += 1
+        elif token[0] in ("}", "]"):
+            depth -= 1
+        elif token[0] == ":" and depth <= 0:
+            return token.start()
+    return max(start, len(error.rstrip("\n")))
 
 
 def without_release_metadata(plan: bytes) -> bytes:

@@ -18,11 +18,13 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.streams import LastLines, Sink, Transcript
 from nyl.units.terraform.analysis.configuration import constant, parse_file, parse_module
 from nyl.units.terraform.binary import TerraformError
-from nyl.units.terraform.helm_releases import without_release_metadata
+from nyl.units.terraform.helm_releases import without_quoted_objects, without_release_metadata
 from nyl.units.terraform.workdir import Workdir
 
 _SHORTEST = 6
 """Shorter values, such as `1`, `true` and `admin`, also occur in unrelated text."""
+_EVERYONE = "0.0.0.0/0"
+"""A sensitive output such as `module.eks` contains it, but a reviewer must see a rule that opens to everyone."""
 _NAMES = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
 """An attribute's name, or a block's type and labels."""
 _COPIES_INPUT = "terraform_data"
@@ -93,11 +95,38 @@ class HeldOutput:
             context.sink = sink
             self._progress = None
 
+    @contextmanager
+    def from_first_error(self) -> Iterator[None]:
+        """Keep the lines from the first error on, for `release_errors`, because a quoted object spans several."""
+        context = self._context
+        if not isinstance(context, UnitContext):
+            yield
+            return
+        sink = context.sink
+        shown = self._shown = LastLines(sink)
+
+        def keep_errors(line: str) -> None:
+            if self._errors or "Error: " in line:
+                self._errors.append(line)
+            else:
+                shown(line)
+
+        context.sink = keep_errors
+        try:
+            yield
+        except TerraformError:
+            self._show_errors(shown, context.masker)
+            raise
+        finally:
+            context.sink = sink
+
     def release_errors(self, result: ToolResult) -> ToolResult:
-        """Show the standard error that was kept, and return the result with its last lines masked again."""
-        assert isinstance(self._context, UnitContext)
-        shown = self._shown or LastLines(self._context.sink)
-        _show("".join(f"{line}\n" for line in self._errors).encode(), shown, self._context.masker)
+        """Show the errors that were kept, and return the result with its last lines masked again."""
+        shown = self._shown
+        if shown is None or not isinstance(self._context, UnitContext):
+            return result
+        self._show_errors(shown, self._context.masker)
+        shown.mask_again(self._context.masker)
         return replace(result, last_line="".join(shown.lines[-1:]), last_lines=shown.lines, last_output=shown.text)
 
     def release(self) -> None:
@@ -105,6 +134,10 @@ class HeldOutput:
         if isinstance(self._context, UnitContext):
             _show(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
         self.data.clear()
+
+    def _show_errors(self, sink: Sink, masker: Masker) -> None:
+        errors = without_quoted_objects("".join(f"{line}\n" for line in self._errors))
+        _show(errors.encode(), sink, masker)
 
 
 def mask_variables(workdir: Workdir) -> None:
@@ -190,7 +223,7 @@ def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> Non
     if not hidden and not secret:
         return
     declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
-    names = f"{unit.environment} {unit.name} {declared.decode()}"
+    names = f"{unit.environment} {unit.name} {_EVERYONE} {declared.decode()}"
     hidden, secret = ({text for text in texts if text not in names} for texts in (hidden, secret))
     # A word, or a value that the module itself contains, can appear in an output without being a copy.
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")

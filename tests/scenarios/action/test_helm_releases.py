@@ -1,6 +1,7 @@
 """The generated workflows deploy with the real Helm and Kubernetes providers, and publish no secret."""
 
 import os
+import re
 from base64 import b64decode, b64encode
 
 import pytest
@@ -15,6 +16,29 @@ from tests.support.worlds.helm_roots import HelmRoot
 SECRET = "NYL_SECRET_PASSWORD"
 OLD = "canary-before-4711"
 NEW = "canary-after-0815"
+WORKLOADS = """\
+{{ $old := eq .Values.image "v1" }}
+apiVersion: batch/v1
+kind: Job
+metadata: {name: migrate}
+spec:
+  template:
+    spec:
+      restartPolicy: Never
+      containers: [{name: app, image: {{ .Values.image }}, env: [{name: KEY, value: {{ .Values.password }} }]}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: debug}
+spec:
+  containers: [{name: app, image: app, env: [{name: KEY, value: {{ .Values.password }}-{{ .Values.image }} }]}]
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: database}
+stringData: {password: {{ .Values.password }}, port: {{ if $old }}"5432"{{ else }}5432{{ end }} }
+"""
+"""Any other image than `v1` makes the API server reject and quote each object."""
 
 
 @pytest.fixture
@@ -76,6 +100,35 @@ def test_a_release_is_deployed_upgraded_rotated_and_rolled_back(github, root):
     assert_live(root, "v1", "welcome", NEW)
     assert root.live("persistentvolumeclaims/data")["metadata"]["uid"] == claim
 
+    assert_no_secret(github)
+
+
+@pytest.mark.long
+def test_a_failed_upgrade_publishes_its_reasons_but_no_secret(github, root, request):
+    # Version 2 of the provider has the error in its summary, which nyl's state stores.
+    root.helm = 2 if "terraform" in request.node.callspec.id else 3
+    github.secrets = {SECRET: f"password: {OLD}"}
+    write_with_secret_values_file(root, "v1")
+    ship(github)
+
+    write_with_secret_values_file(root, "v2")
+    assert github.propose(), github.log
+    assert not github.merge()
+
+    for reason in ("field is immutable", "cannot unmarshal number", "pod updates may not change"):
+        assert reason in published_texts(github)["logs"]
+    assert_no_secret(github)
+
+
+def write_with_secret_values_file(root, image):
+    """The secret is a whole YAML document, so nyl does not know its members."""
+    root.write(image)
+    (root.directory / "chart/templates/workloads.yaml").write_text(WORKLOADS)
+    module = root.directory / "main.tf"
+    module.write_text(re.sub(r"yamlencode\({ password = .*", "var.password,", module.read_text()))
+
+
+def assert_no_secret(github):
     for place, text in published_texts(github).items():
         assert "web" in text, place
         assert "canary" not in text, place
