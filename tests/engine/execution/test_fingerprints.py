@@ -100,6 +100,13 @@ def test_a_failure_names_program_and_unit(bench: Bench, body: str, said: str) ->
     assert "./print.sh of unit app" in message
 
 
+def test_a_failure_masks_the_passed_credentials(bench: Bench) -> None:
+    bench.world.environ["API_TOKEN"] = "canary-one"
+    app = printing(env={"passthrough": ["API_TOKEN"]})
+    inputs = bench.program('echo "rejected $API_TOKEN" >&2; exit 1').inputs(app)
+    assert "rejected ***" in refusal(lambda: inputs(app, app.rendered.spec), Code.FINGERPRINT_FAILED)
+
+
 def test_a_program_that_does_not_exist_is_a_failure_too(bench: Bench) -> None:
     app = printing()
     bench.world.commit()

@@ -162,7 +162,7 @@ def test_a_policy_fails_if_a_submodule_that_may_contain_its_rules_is_unavailable
     assert results(dev.plan("--base", "main", exits=3))[-1] == ("security", "fail")
 
 
-@pytest.mark.long
+@pytest.mark.parametrize("kind", [pytest.param("Terraform", marks=pytest.mark.long), "OpenTofu"], indirect=True)
 def test_a_rule_that_prints_the_plan_reveals_no_sensitive_value(dev, kind):
     secrets = ('variable-"<s3cret>', "unused-default-s3cret", "child-default-s3cret")
     variable = 'variable "{}" {{\n  sensitive = true\n  default = "{}"\n}}\n'.format
@@ -214,6 +214,14 @@ def test_a_warn_policy_reports_its_truncated_output_and_lets_the_unit_run(dev):
         output = report.unit("bucket")["policies"][0]["output"]
         assert (len(output), output[:4], output.splitlines()[-1]) == (8000, "1\n2\n", "(output truncated)")
     assert deployed_acl(dev) == "public"
+
+
+def test_a_policy_s_own_secrets_are_masked(dev):
+    env = {"secrets": {"KEY": "scanner"}, "passthrough": ["SCANNER_TOKEN"]}
+    bucket(policy(dev, command='echo "keys: $KEY $SCANNER_TOKEN"', env=env), "private").initialise()
+    planned = dev.plan(environ={"NYL_SECRET_SCANNER": "canary-one", "SCANNER_TOKEN": "canary-two"})
+    assert "keys: *** ***" in planned.stdout
+    assert "canary" not in planned.stdout + planned.stderr
 
 
 def test_a_policy_without_its_secret_is_skipped_in_a_plan_and_fails_a_reconcile(dev):

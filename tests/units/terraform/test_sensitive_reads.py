@@ -1,9 +1,11 @@
-"""The sensitive outputs in a `terraform_remote_state` are masked, although it drops their marks."""
+"""The sensitive outputs of a `terraform_remote_state` or a Terragrunt `dependency` are masked without their marks."""
+
+from types import SimpleNamespace
 
 import pytest
 
 from nyl.units.terraform.binary import Binary
-from nyl.units.terraform.sensitive import mask_plan, mask_state
+from nyl.units.terraform.sensitive import mask_plan, mask_state, mask_variables
 from nyl.units.terraform.workdir import Workdir
 from tests.units.building import Bench, unit
 
@@ -24,3 +26,11 @@ def test_only_the_sensitive_outputs_are_masked_and_only_in_text(tmp_path, mask, 
     mask(Workdir(unit({}), context, Binary("tofu", tmp_path), bench.checkout, bench.temporary, {}, ()), document)
     assert context.readable(b"db.internal canary-one") == "db.internal ***"
     assert not context.masker.reveals("canary-one")
+
+
+def test_the_sensitive_outputs_of_a_terragrunt_dependency_are_masked(tmp_path):
+    bench = Bench(tmp_path)
+    outputs = {name: {"value": value, "sensitive": name == "login"} for name, value in OUTPUTS.items()}
+    terragrunt = SimpleNamespace(dependency_states=lambda: [{"outputs": outputs}])
+    mask_variables(SimpleNamespace(unit=unit({}), context=bench.context, module_texts={}, terragrunt=terragrunt))
+    assert bench.context.readable(b"db.internal canary-one") == "db.internal ***"
