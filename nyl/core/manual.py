@@ -6,6 +6,8 @@ REJECTED_STATE = "docs/guide/terraform-problems.md#the-backend-rejected-terrafor
 OUTAGE = "docs/operations/outage.md"
 OUTAGE_OF_PUBLICATIONS = f"{OUTAGE}#kubernetes"
 PROTECT_PRODUCTION = "docs/integrations/github.md#protect-production"
+STACK_FILES = "docs/guide/terragrunt.md#stack-files"
+SWITCH_TO_OPENTOFU = "docs/operations/renaming.md#switch-from-terraform-to-opentofu"
 TREE_DIFFS = "docs/kubernetes/publishing.md#post-the-diff-on-a-pull-request"
 VARYING_PLANS = "docs/guide/approvals.md#a-plan-that-differs-each-time"
 

@@ -5,11 +5,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from pathlib import PurePosixPath
 
 from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
+from nyl.core.manual import STACK_FILES
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.discovery.missing_units import is_in_other_project, undeclared_directories
@@ -24,9 +26,10 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
 from nyl.units.terraform.analysis.configuration import SUFFIXES
-from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE
+from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE, StackUnit, missing_stack_units, stack_units
 
 _CONFIGURATION = (*SUFFIXES, "terragrunt.hcl")
+_MAX_LISTED = 3
 _Files = Mapping[str, str]
 """Path -> blob ID."""
 
@@ -130,19 +133,16 @@ def unplanned_root_warnings(changes: ChangedFiles, planned: Collection[str]) -> 
         if changes.in_directory(directory):
             yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
 
-    for path in sorted(_unplanned_stacks(project, changes)):
-        if not is_in_other_project(project, tree, posixpath.dirname(path)):
-            fix = "unless you commit the units that it generates, plan and apply it with Terragrunt or as a Command"
-            yield _warning(path, "Terragrunt stack files are not supported", fix, Location(path))
+    yield from _stack_warnings(project, instances, changes)
 
 
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
-    """Yield NYL-ROOT-UNPLANNED for each root that was deleted, unless a plan shows its teardown.
+    """Yield NYL-ROOT-UNPLANNED for each root or stack block that was deleted, unless a plan shows its teardown.
 
     `stateless` are the environments without nyl's state, which have no teardowns. Raises the errors of both projects.
     """
-    deleted = changes.deleted_modules
-    if not deleted:
+    removed_blocks = _removed_blocks(changes)
+    if not changes.deleted_modules and not removed_blocks:
         return
     workspace = changes.workspace
     base = changes.base
@@ -152,6 +152,11 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     tree = workspace.content(base).source_tree(workspace.objects, workspace.cache)
     roots = {each.directory for each in before}
     roots.update(undeclared_directories(workspace, project, tree, [each.unit for each in before]))
+    generated = set[str]()
+    for block in removed_blocks:
+        generated |= {root for root in roots if PurePosixPath(root).is_relative_to(block)} or {block}
+    roots |= generated
+    deleted = changes.deleted_modules | generated
     after = _instances(workspace, AnalyzedSources.at(workspace, workspace.project_at(commit), commit))
     remaining = set()
     for each in after:
@@ -169,14 +174,65 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
 
 
+def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
+    """Yield a warning for each changed stack file that has a block which no unit generates."""
+    changed = _unplanned_stacks(project, changes)
+    if not changed:
+        return
+    units = _stack_units(project, changes.workspace, changes.commit)
+    for path in sorted(changed):
+        missing = missing_stack_units(units, path, set(_generating_directories(instances, path, changes)))
+        if missing:
+            names = enumerated([f"`{each or '.'}`" for each in missing], _MAX_LISTED)
+            message = f"This pull request changes `{path}`, but nyl does not plan {names}, which no unit generates."
+            fix = f"enable a unit for each block, with this file in its `spec.files`; see {STACK_FILES}"
+            yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=Location(path))
+
+
+def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
+    """Yield the directories of the units whose `prepare` runs again for a changed stack file."""
+    for each in instances:
+        if not each.is_planned or "prepare" not in each.unit.spec:
+            continue
+        with suppress(NylError):  # its plan reports the error
+            if stack_file in changes.of_unit(each.unit):
+                yield each.directory
+
+
+def _removed_blocks(changes: ChangedFiles) -> set[str]:
+    """Return the directories that the stack files generate only before the pull request."""
+    if not changes.named(STACK_FILE):
+        return set()
+    workspace = changes.workspace
+    project = workspace.project_at(changes.commit)
+    changed = _unplanned_stacks(project, changes)
+    after = [PurePosixPath(unit.directory) for unit in _stack_units(project, workspace, changes.commit)]
+    removed = set()
+    for unit in _stack_units(project, workspace, changes.base):
+        before = PurePosixPath(unit.directory)
+        # Either directory may be the parent that stands for an unknown path.
+        may_remain = any(each.is_relative_to(before) or before.is_relative_to(each) for each in after)
+        if changed.intersection(unit.stack_files) and not may_remain:
+            removed.add(unit.directory)
+    return removed
+
+
+def _stack_units(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
+    """Return the units of a commit's stack files, without those of other projects."""
+    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+    files = [path for path, _ in workspace.listing(commit).ending_with([STACK_FILE])]
+    units = stack_units(tree, files)
+    return [unit for unit in units if not is_in_other_project(project, tree, posixpath.dirname(unit.stack_files[0]))]
+
+
 def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files that are not an input of an enabled unit, such as a Command."""
+    """Return the changed stack files that are not an input of a unit that may deploy them whole, such as a Command."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed
     for environment in project.environments.values():
         for unit in project.render_adding(environment, Problems()).units.values():
-            # A Terraform unit may have the file in its directory, but cannot deploy it.
+            # A Terraform unit deploys at most one of the file's blocks.
             if is_terraform(unit):
                 continue
             with suppress(NylError):  # its plan reports the error

@@ -1,5 +1,6 @@
 """Declare Terragrunt units."""
 
+from tests.support.manual import code_block
 from tests.support.worlds.declarations import resource
 
 
@@ -24,6 +25,15 @@ def declare(world, address, text=None, **spec):
         world.write(f"{spec['source']['path']}/terragrunt.hcl", text)
     document = resource("units.gitops.nyl/v1", "OpenTofu", name, spec, {"environment": environment})
     return world.write(f"units/{address}.yaml", document)
+
+
+def declare_from_stack(world, name, path=None):
+    """Declare the manual's unit for a block of the stack in `live/prod`. Only `app` keeps the dependency."""
+    start = "apiVersion: units.gitops.nyl/v1\nkind: OpenTofu\nmetadata: {name: app}"
+    text = code_block("docs/guide/terragrunt.md", start)
+    if name != "app":
+        text = text.partition("  dependsOn")[0].replace("name: app", f"name: {name}")
+    return world.write(f"units/{name}.yaml", text.replace("stack/app", f"stack/{path or name}"))
 
 
 MODULE = """

@@ -1,16 +1,28 @@
 """Find a repository's Terragrunt units, and the modules that they run, which `nyl discover` must not adopt."""
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
+
+from msgspec import Struct
 
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import parse_files, read_module
 from nyl.units.terraform.analysis.syntax import Expression, HclBlock
 from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES, TerragruntConfig
-from nyl.units.terraform.analysis.values import CLONE
+from nyl.units.terraform.analysis.values import CLONE, is_known
 
 STACK_FILE = "terragrunt.stack.hcl"
+_GENERATED = ".terragrunt-stack"
+
+
+class StackUnit(Struct, frozen=True):
+    """A directory that `terragrunt stack generate` writes, such as `live/dev/.terragrunt-stack/vpc`."""
+
+    directory: str
+    """A parent of the directory if only Terragrunt can determine it, as for the units of a remote stack."""
+    stack_files: tuple[str, ...]
+    """The stack file that Terragrunt runs, followed by the nested ones that lead to the unit."""
 
 
 def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
@@ -40,6 +52,27 @@ def stack_directories(files: Sequence[str]) -> list[str]:
     return [posixpath.dirname(path) for path in files if posixpath.basename(path) == STACK_FILE]
 
 
+def stack_units(tree: SourceTree, files: Sequence[str]) -> list[StackUnit]:
+    """Return the units of all stack files. The units of a nested stack are in the directory of its `stack` block."""
+    directories = stack_directories(files)
+    nested = {
+        template
+        for stack in (_stack(tree, directory) for directory in directories)
+        for _, get in stack.blocks("stack")
+        for template in _local_directories(tree, stack.resolve_source(get("source")))
+        if template != stack.directory
+    }
+    return [unit for each in directories if each not in nested for unit in _stack_units(tree, each, each, ())]
+
+
+def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: Collection[str]) -> list[str]:
+    """Return the directories that a stack file generates, without those in `declared`, which have a unit."""
+    # If a block's exact directory is unknown, any unit that belongs to no other block may be its own.
+    unmatched = set(declared) - {unit.directory for unit in units}
+    missing = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
+    return sorted(each for each in missing if not any(PurePosixPath(path).is_relative_to(each) for path in unmatched))
+
+
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
     """Yield the directories of the local modules and stack templates that Terragrunt runs."""
     for config in _configs(tree, files):
@@ -55,10 +88,45 @@ def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
     return {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
 
 
+def _stack(tree: SourceTree, directory: str) -> TerragruntConfig:
+    return TerragruntConfig(tree, directory, lambda _, default: default, [STACK_FILE])
+
+
+def _stack_units(tree: SourceTree, source: str, target: str, outer_files: tuple[str, ...]) -> Iterator[StackUnit]:
+    """Yield the units of the stack file in `source`, which Terragrunt reads in `target`."""
+    stack = _stack(tree, source)
+    files = (*outer_files, stack.path)
+    if stack.syntax_errors:
+        yield StackUnit(posixpath.join(target, _GENERATED), files)
+        return
+    for kind in ("unit", "stack"):
+        for _, get in stack.blocks(kind):
+            parent = target if get("no_dot_terragrunt_stack") is True else posixpath.join(target, _GENERATED)
+            path = get("path")
+            if not is_known(path):
+                yield StackUnit(parent, files)
+                continue
+            directory = posixpath.normpath(posixpath.join(parent, path))
+            template = _nested_stack(tree, stack.resolve_source(get("source")), files) if kind == "stack" else None
+            if template is None:
+                yield StackUnit(directory, files)
+            else:
+                yield from _stack_units(tree, template, directory, files)
+
+
+def _nested_stack(tree: SourceTree, sources: Sequence[str], outer_files: Sequence[str]) -> str | None:
+    """Return the directory of a `stack` block's source, or None if it is remote, unknown or part of a cycle."""
+    directory = next(_local_directories(tree, sources), None)
+    if directory is None or len(sources) > 1:
+        return None
+    path = posixpath.join(directory, STACK_FILE)
+    return directory if tree.is_file(path) and path not in outer_files else None
+
+
 def _stack_templates(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
     """Yield the directories that stack files copy. Applying one in place would create its resources again."""
     for directory in stack_directories(files):
-        stack = TerragruntConfig(tree, directory, lambda _, default: default, [STACK_FILE])
+        stack = _stack(tree, directory)
         if stack.syntax_errors:
             continue
         for _, get in stack.blocks("unit"):
