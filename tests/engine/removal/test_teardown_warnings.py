@@ -50,14 +50,20 @@ def released() -> Conclusion:
     return left(Estate(unit("a"))).run()
 
 
-def of_another_kind(
-    step: list[str] | None = STEP, permissions: Permissions = PERMITS_NOTHING, outcome: AnyOutcome | None = None
-) -> Conclusion:
-    spec = {"command": ["./a.sh"], **({"teardown": step} if step else {})}
+def changing_kind(**fields: object) -> Estate:
+    """A Command whose name is recorded for a Probe with these fields."""
+    spec = {"command": ["./a.sh"], **fields}
     document = desired("a", spec=spec, resolved_spec=spec)
     former = replace(document, unit=replace(document.unit, kind="Probe"))
     known = replace(observed("a", receipt()), unit=former.unit)
-    return Estate(unit("a")).record(former, known).run({"a": outcome} if outcome else None, permissions=permissions)
+    return Estate(unit("a")).record(former, known)
+
+
+def of_another_kind(
+    step: list[str] | None = STEP, permissions: Permissions = PERMITS_NOTHING, outcome: AnyOutcome | None = None
+) -> Conclusion:
+    estate = changing_kind(teardown=step) if step else changing_kind()
+    return estate.run({"a": outcome} if outcome else None, permissions=permissions)
 
 
 def held_with_a_change() -> Conclusion:
@@ -86,7 +92,12 @@ CASES: Mapping[Code, tuple[Callable[[], Conclusion], tuple[str, ...]]] = {
     Code.UNIT_RELEASED: (released, ("delete the resources manually when they are no longer needed",)),
     Code.UNIT_KIND_CHANGE: (
         of_another_kind,
-        ("pass --allow-teardown", "restore the old kind", "`nyl state forget -e dev --unit a`"),
+        (
+            "pass --allow-teardown",
+            "restore the old kind",
+            "`deletionPolicy: Retain`",
+            "`nyl state forget -e dev --unit a`",
+        ),
     ),
     Code.UNIT_HELD: (held_with_a_change, ("lift the hold with `nyl resume -e dev --unit a`",)),
 }
@@ -113,6 +124,14 @@ def test_a_change_of_kind_is_warned_of_by_the_run_that_ends_the_old_incarnation(
         "unit a of dev changed its kind; the previous Probe was removed from the state, and the next run creates the "
         "Command"
     )
+
+
+def test_a_retained_unit_that_changes_its_kind_needs_only_another_reconcile() -> None:
+    estate = changing_kind(teardown=STEP, deletionPolicy="Retain")
+    first = reported(estate.run(), Code.UNIT_KIND_CHANGE)
+    assert "the previous Probe is retained with its resources" in first.message
+    assert first.fix == "run `nyl reconcile -e dev` again"
+    assert reported(estate.run(), Code.UNIT_RELEASED).fix.startswith("none is needed if the new Command unit manages")
 
 
 def test_a_change_of_kind_whose_teardown_began_names_no_way_back() -> None:

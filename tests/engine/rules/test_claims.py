@@ -108,6 +108,13 @@ def test_a_teardown_spares_a_resource_that_another_unit_uses(user, expected):
     assert code(teardown_error(applied("db"), STATE, [user])) is expected
 
 
+def test_a_unit_that_changes_its_kind_is_told_to_retain_the_resources_and_not_to_destroy_them():
+    old = replace(applied("db"), kind="Terraform")
+    fix = teardown_error(old, STATE, [declared("db", STATE)]).diagnostic.fix
+    assert fix.startswith("to change the kind, deploy `deletionPolicy: Retain` with the old kind first")
+    assert "destroy" not in fix
+
+
 MODULE, OTHER_MODULE = frozenset({"modules/db"}), frozenset({"modules/web"})
 COPY = declared("new", ELSEWHERE, sources=MODULE)
 UNRELATED = replace(COPY, sources=OTHER_MODULE)
