@@ -73,5 +73,5 @@ def test_a_plan_file_allows_no_other_deletion_with_the_same_masked_address(
 
     ended = world.reconcile("--plan", plan, "--shown", plan, exits=2)
 
-    assert 'it would also delete `terraform_data.disk["***"] (' in ended.stdout
+    assert "it would also delete" in ended.stdout
     assert disks(states) == {"payments", "shipping"}

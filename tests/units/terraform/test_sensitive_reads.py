@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from nyl.units.terraform.binary import Binary
-from nyl.units.terraform.sensitive import mask_plan, mask_state, mask_variables
+from nyl.units.terraform.sensitive import mask_plan, mask_state, mask_variables, may_generate_sensitive_values
 from nyl.units.terraform.workdir import Workdir
 from tests.units.building import Bench, unit
 
@@ -34,3 +34,16 @@ def test_the_sensitive_outputs_of_a_terragrunt_dependency_are_masked(tmp_path):
     terragrunt = SimpleNamespace(dependency_states=lambda: [{"outputs": outputs}])
     mask_variables(SimpleNamespace(unit=unit({}), context=bench.context, module_texts={}, terragrunt=terragrunt))
     assert bench.context.readable(b"db.internal canary-one") == "db.internal ***"
+
+
+@pytest.mark.parametrize(
+    ("plan", "expected"),
+    [
+        (b' <= data "terraform_remote_state" "db" {\n      + outputs = (known after apply)\n', True),
+        (b"      + result = (sensitive value)\n", True),
+        (b"      + input  = (known after apply)\n", True),
+        (b"      + id     = (known after apply)\n", False),
+    ],
+)
+def test_the_new_state_is_masked_if_only_the_apply_can_know_a_sensitive_value(plan, expected):
+    assert may_generate_sensitive_values(plan) is expected
