@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from nyl.core.codes import Code
 from tests.support.manual import Step, follow, shows
 
 
@@ -19,3 +20,8 @@ def test_hashes_times_and_line_breaks_may_differ() -> None:
 def test_a_wrong_exit_code_or_output_fails(tmp_path: Path, step: Step) -> None:
     with pytest.raises(AssertionError, match=r"step failed|other output"):
         follow(tmp_path, step)
+
+
+def test_a_page_fails_if_its_command_reads_an_unlisted_file(tmp_path: Path) -> None:
+    with pytest.raises(AssertionError, match="`files` is incomplete"):
+        follow(tmp_path, Step(f"echo warning {Code.INPUT_UNLISTED.value}"))

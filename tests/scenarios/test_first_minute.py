@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.environment import clean_environment, nyl_executable
+from tests.support.manual import check_listed_files
 from tests.support.worlds.world import World
 
 ROOT = Path(__file__).parents[2]
@@ -40,6 +41,7 @@ def test_the_quickstart_runs_and_then_has_nothing_to_do(world: World, environmen
     world.initialise(environment)
     first = world.reconcile("-e", environment)
     assert first.verdicts(environment) == {"bucket": "executed", "database": "executed", "release": "executed"}
+    check_listed_files(first.stdout)
     assert set(world.reconcile("-e", environment).verdicts(environment).values()) == {"current"}
 
 

@@ -5,6 +5,8 @@
   output. Hashes, times, temporary paths and line breaks may differ.
 * A block whose first line is a comment with only a path, such as `# units/web.yaml`, is saved to that file.
 * Other blocks do not run. Use `shell` for commands that need a reader's account or cluster.
+
+A page's Commands must list or exclude every tracked file that they read.
 """
 
 import os
@@ -95,6 +97,7 @@ def follow(tmp_path: Path, *parts: str | Step, environ: Mapping[str, str] | None
         f"$ {step.script}\n{output}" for step, output in zip(sequence, printed, strict=True) if not shows(step, output)
     ]
     assert not outdated, "The page shows other output than this:\n" + "\n".join(outdated)
+    check_listed_files(transcript)
     return "".join(printed)
 
 
@@ -102,7 +105,13 @@ def run_script(script: str, directory: Path, environ: Mapping[str, str]) -> str:
     """Run one script in its own shell and return its output, for a test that acts between a page's steps."""
     code, output = run_in_terminal(_checking_exits(script), directory, {**environ, **_TERMINAL})
     assert code == 0, f"This step failed:\n{script}\n{output}"
+    check_listed_files(output)
     return output
+
+
+def check_listed_files(output: str) -> None:
+    """Fail if a Command of the manual or of an example read a file that its `files` omits."""
+    assert "NYL-INPUT-UNLISTED" not in output, f"A unit's `files` is incomplete:\n{output}"
 
 
 def shows(step: Step, output: str) -> bool:

@@ -117,6 +117,17 @@ def test_the_merge_result_takes_the_same_requests_for_any_number_of_units(
     assert "## Reconcile of `dev`: 1 failed, 2 executed" in server.comments[0].body
 
 
+@pytest.mark.linux
+def test_a_deployments_comment_shows_an_unlisted_file_open(plans: Plans, server: GitHubServer, world: World) -> None:
+    merge = world.write("config/app.conf", "").unit("a", script="cat config/*").commit()
+    server.pulls = [Pull(head_sha=merge, merge_sha=merge, state="closed")]
+
+    assert not plans.on(push(merge), command="reconcile", comment="always").failed
+
+    [comment] = server.comments
+    assert re.search(r"<details open>.*NYL-INPUT-UNLISTED.*`config/app.conf`.*</details>", comment.body, re.DOTALL)
+
+
 def test_a_rejected_comment_is_a_warning(plans: Plans, server: GitHubServer, sha: str) -> None:
     server.fail(read_only(), "POST /repos")
     assert "::warning title=NYL-GITHUB-REFUSED::" in plans.on(pull_request(sha, head=sha)).text

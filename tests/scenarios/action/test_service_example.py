@@ -10,7 +10,7 @@ import pytest
 from tests.scenarios.action.test_deploy_operation import follow
 from tests.support.actions.hosting import Hosting
 from tests.support.actions.notifications import completed_run, notify
-from tests.support.manual import ROOT
+from tests.support.manual import ROOT, check_listed_files
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.image_registry import buildah_environment, image_registry
 from tests.support.servers.webhook import serve_webhook
@@ -30,7 +30,7 @@ def test_a_release_takes_one_review_and_a_broken_one_is_reported_and_rolled_back
     world.environ |= machine | {"PATH": f"{tofu().parent}:{world.environ['PATH']}"}
     _copy_example(world)
     world.nyl("init", "--github")
-    world.initialise("dev", "prod").nyl("reconcile", "-e", "dev", "-e", "prod")
+    check_listed_files(world.initialise("dev", "prod").reconcile("-e", "dev", "-e", "prod").stdout)
 
     with serve_git_host(world) as host, serve_webhook() as webhook:
         github = Hosting(host, reviewed=("prod",), machine=machine)

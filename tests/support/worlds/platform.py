@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.kubernetes.tools import helm
+from tests.support.manual import check_listed_files
 from tests.support.servers.image_registry import ImageRegistry, buildah_environment, started
 from tests.support.tools import TERRAFORM_ENVIRONMENT, terraform, tool
 from tests.support.worlds.declarations import resource
@@ -130,5 +131,5 @@ def _declared() -> Path:
 @cache
 def _running() -> Path:
     world = _copied(_declared(), kept("running-platform"))
-    world.reconcile()
+    check_listed_files(world.reconcile().stdout)
     return world.tmp

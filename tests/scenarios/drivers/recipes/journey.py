@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from tests.scenarios.drivers.recipes.recipe import Recipe, declare
+from tests.support.manual import check_listed_files
 from tests.support.process.processes import Invocation
 from tests.support.worlds.world import World
 
@@ -61,7 +62,9 @@ def _apply_reviewed_plan(recipe: Recipe, shows: str) -> None:
     lines = [line.strip() for line in planned.unit(recipe.name)["changes"].splitlines() if shows in line]
     assert any(line in comment.read_text() for line in lines), comment.read_text()
     plan.write_text(planned.stdout)
-    assert world.reconcile("--plan", plan).verdicts() == {recipe.name: "executed"}
+    applied = world.reconcile("--plan", plan)
+    assert applied.verdicts() == {recipe.name: "executed"}
+    check_listed_files(applied.stdout)
 
 
 def _approve_by_digest(recipe: Recipe) -> None:

@@ -7,6 +7,7 @@ from tests.scenarios.drivers.recipes.recipe import declare
 from tests.scenarios.drivers.recipes.servers import PASSWORD, web_server
 from tests.scenarios.drivers.recipes.sites import SMOKE_TEST, Ansible
 from tests.support.actions.hosting import Hosting
+from tests.support.manual import check_listed_files
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.image_registry import buildah_environment, image_registry
 from tests.support.worlds.declarations import from_artifact, from_unit, resource
@@ -42,7 +43,7 @@ def declare_service(world):
     env = {"values": {"PGHOST": from_unit("database", "host")}, "secrets": {"PGPASSWORD": "db-password"}}
     declare(world, "django", env=env)
     declare(world, "ansible", dependsOn=["django"])
-    declare(world, "smoke").write("smoke/test_site.py", SMOKE_TEST)
+    declare(world, "smoke").write("smoke/test_site.py", SMOKE_TEST).write("pyproject.toml", "")
     world.write("nyl.toml", '[github]\nsecrets = ["NYL_SECRET_DB_PASSWORD"]\n')
 
 
@@ -55,7 +56,7 @@ def release_on_new_server(world, database, site, version):
 
 def deploy_first_version(world):
     world.nyl("init", "--github")
-    world.initialise().reconcile()
+    check_listed_files(world.initialise().reconcile().stdout)
     return world.git("rev-parse", "HEAD")
 
 
