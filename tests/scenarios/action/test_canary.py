@@ -176,6 +176,16 @@ def test_a_secret_in_an_output_reaches_its_consumers_but_no_report_of_any_job(wo
     assert [name for name, file in files.items() if account in file.read_text()] == []
 
 
+def test_a_github_secret_is_masked_in_nyls_own_progress_and_results(world: World) -> None:
+    world.environment().unit("app", files=["data/**"]).write("nyl.toml", '[github]\nsecrets = ["ACCOUNT"]\n')
+    world.write("data/readme", "").initialise().reconcile()
+    world.write("data/210987654321.txt", "").commit()
+    for command in ("plan", "reconcile"):
+        done = world.nyl(command, "-e", "dev", environ={"ACCOUNT": "210987654321"})
+        assert "data/***.txt" in done.stdout + done.stderr
+        assert "210987654321" not in done.stdout + done.stderr
+
+
 def test_a_copied_secret_stays_masked_in_another_environment_after_its_rotation(world: World) -> None:
     old, new = "210987654321", "345678901234"
     for name in ("staging", "production"):

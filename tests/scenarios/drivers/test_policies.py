@@ -217,9 +217,9 @@ def test_a_warn_policy_reports_its_truncated_output_and_lets_the_unit_run(dev):
 
 
 def test_a_policy_s_own_secrets_are_masked(dev):
-    env = {"secrets": {"KEY": "scanner"}, "optional": ["SCANNER_TOKEN"]}
-    bucket(policy(dev, command='echo "keys: $KEY $SCANNER_TOKEN"', env=env), "private").initialise()
-    planned = dev.plan(environ={"NYL_SECRET_SCANNER": "canary-one", "SCANNER_TOKEN": "canary-two"})
+    env = {"secrets": {"KEY": "scanner"}, "optional": ["SCANNER_WEBHOOK"]}
+    bucket(policy(dev, command='echo "keys: $KEY $SCANNER_WEBHOOK"', env=env), "private").initialise()
+    planned = dev.plan(environ={"NYL_SECRET_SCANNER": "canary-one", "SCANNER_WEBHOOK": "canary-two"})
     assert "keys: *** ***" in planned.stdout
     assert "canary" not in planned.stdout + planned.stderr
 
