@@ -180,8 +180,8 @@ def test_a_github_secret_is_masked_in_nyls_own_progress_and_results(world: World
     world.environment().unit("app", files=["data/**"]).write("nyl.toml", '[github]\nsecrets = ["ACCOUNT"]\n')
     world.write("data/readme", "").initialise().reconcile()
     world.write("data/210987654321.txt", "").commit()
-    for command in ("plan", "reconcile"):
-        done = world.nyl(command, "-e", "dev", environ={"ACCOUNT": "210987654321"})
+    for name in ("plan", "reconcile"):
+        done = world.nyl(name, "-e", "dev", environ={"ACCOUNT": "210987654321"})
         assert "data/***.txt" in done.stdout + done.stderr
         assert "210987654321" not in done.stdout + done.stderr
 
