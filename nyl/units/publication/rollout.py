@@ -45,6 +45,8 @@ _MAX_AGE = timedelta(minutes=10)
 _MAX_AGE_IN_INTERVALS = 3
 _REFRESH_SECONDS = 30
 """The time that a verification waits for Argo CD to refresh an old status."""
+_REPEAT_REFRESH_SECONDS = 30
+"""The time between two refreshes of an Application that is not healthy yet."""
 _EXPLAIN_SECONDS = 15
 """The time between two looks at the Pods of a rollout that is not healthy yet."""
 
@@ -132,7 +134,7 @@ class _Watch:
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
         self._fetched: dict[str, bool] = {}
         self._matches: dict[tuple[str, str], bool] = {}
-        self._refreshed: set[tuple[str, bool]] = set()
+        self._next_refresh: dict[tuple[str, bool], float] = {}
         self._first_seen: dict[str, datetime | None] = {}
         self._renewed: set[str] = set()
         self._interval = timedelta()
@@ -262,13 +264,19 @@ class _Watch:
     def _refresh(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
         """Refresh the Applications that are not healthy yet, and return whether any refresh was requested.
 
-        Each is refreshed at most twice: before the catalog has synced, and after it has created their AppProjects.
+        Each is refreshed before the catalog has synced, and again after it has created their AppProjects. The refresh
+        is then repeated, because Argo CD can keep an outdated health for minutes, as it does after creating a CRD.
         """
         unhealthy = {finding.application for finding in rollout.findings}
         is_catalog_synced = self._catalog not in unhealthy
         own = {str(each) for each in self._applications if str(each) in live and live[str(each)].source == each.source}
-        names = {name for name in unhealthy & own if (name, is_catalog_synced) not in self._refreshed}
-        self._refreshed.update((name, is_catalog_synced) for name in names)
+        now = time.monotonic()
+        due_at = {name: self._next_refresh.get((name, is_catalog_synced)) for name in unhealthy & own}
+        names = {name for name, due in due_at.items() if due is None}
+        # A refresh postpones the result, so repeating it would delay the report of a failed sync.
+        if rollout.state.is_awaited:
+            names |= {name for name, due in due_at.items() if due is not None and due <= now}
+        self._next_refresh |= {(name, is_catalog_synced): now + _REPEAT_REFRESH_SECONDS for name in names}
         return bool(names) and self._kubectl.refresh(names)
 
     def _is_published(self, revision: str, directory: str) -> bool:
