@@ -1,6 +1,7 @@
-"""`nyl init --github`: workflows in new repositories and in those that are there."""
+"""The options of `nyl init`, in new and existing repositories."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 import yaml
 
 from nyl.cli.init import _text
+from nyl.project.config import load_config
 from nyl.project.scaffold.github_workflows import PlacedWorkflows, action_from_direct_url
 from nyl.project.scaffold.initialize import Initialized
 from nyl.report.terminal import formatting_for
@@ -170,6 +172,42 @@ def test_a_kubernetes_project_can_be_published_at_once(world: World, has_remote:
     application = world.git(*show, "deploy/dev:dev/_nyl/catalog/application.argoproj.io/argocd/hello.yaml")
     assert yaml.safe_load(application)["spec"]["syncPolicy"]["retry"] == {"limit": 1}
     assert "already has the DeploymentTarget dev" in world.nyl("init", "--kubernetes", cwd=new, exits=(1,)).stderr
+
+
+@pytest.mark.slow
+def test_an_empty_project_has_the_safe_settings_and_keeps_the_repositorys_files(world: World) -> None:
+    world.remove("nyl.toml").write(".gitignore", "*.tfstate").write("environments/live.tfvars", "size = 3\n")
+    world.nyl("init", "--empty")
+    settings = load_config((world.root / "nyl.toml").read_bytes()).orchestration
+    assert (settings.confirm, settings.fail_on_failed_attestation) == (True, True)
+    assert (world.root / ".gitignore").read_text() == "*.tfstate\n.nyl/\n"
+    assert (world.root / "environments/live.tfvars").read_text() == "size = 3\n"
+    assert "0 environments, 0 units" in world.nyl("validate").stdout
+
+
+def test_empty_leaves_an_existing_project_unchanged(world: World) -> None:
+    world.write("nyl.toml", "# mine\n").commit(push=False)
+    assert "Using the existing project" in world.nyl("init", "--empty").stdout
+    assert world.git("status", "--porcelain") == ""
+
+
+def test_empty_rejects_the_kubernetes_example(world: World) -> None:
+    assert "--empty cannot be combined" in world.nyl("init", "new", "--empty", "--kubernetes", exits=1).stderr
+    assert not (world.project / "new").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["", pytest.param("--github --hooks --action a/b@v1", marks=pytest.mark.long)])
+def test_the_next_steps_of_an_empty_project_commit_and_deploy_it(world: World, options: str) -> None:
+    world.remove("nyl.toml")
+    steps = world.nyl("init", "--empty", "infra", *options.split()).stdout.partition("Next:\n")[2]
+    script = re.sub(r"# Declare .*`(nyl create unit) NAME`", r"\1 web", steps)
+    script = re.sub("# If the repository has a remote.*", "git push origin HEAD:main", script)
+    environ = world.environ | {"PATH": f"{nyl_executable().parent}:{world.environ['PATH']}"}
+    result = subprocess.run(["sh", "-c", script], cwd=world.root, env=environ, capture_output=True, text=True)
+    assert "Reconcile complete: 1 executed." in result.stdout + result.stderr, result.stderr
+    assert "NYL-" not in result.stderr
+    assert world.git("status", "--porcelain", "infra", ".github") == ""
 
 
 def test_a_terminal_wraps_sentences_and_comments_but_no_command() -> None:

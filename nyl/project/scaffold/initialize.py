@@ -1,4 +1,4 @@
-"""Write a starter project: an environment with two units, or a Kubernetes target with one Release."""
+"""Write a starter project: an environment with two units, a Kubernetes target with one Release, or only settings."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -33,6 +33,8 @@ class Initialized(Struct, frozen=True):
     ignored: tuple[str, ...] = ()
     """Written files that a global or parent ignore rule matches. Adding them requires `git add --force`."""
     is_kubernetes: bool = False
+    is_empty: bool = False
+    """Whether the project was created without examples."""
 
 
 def initialize(folder: Path, environ: Mapping[str, str]) -> Initialized:
@@ -43,11 +45,16 @@ def initialize(folder: Path, environ: Mapping[str, str]) -> Initialized:
     return _write_project(folder, _template_files(_TEMPLATES), environ)
 
 
+def initialize_empty(folder: Path, environ: Mapping[str, str]) -> Initialized:
+    """Like `initialize`, but write no examples."""
+    return replace(_write_project(folder, _settings_file(), environ), is_empty=True)
+
+
 def initialize_kubernetes(folder: Path, environ: Mapping[str, str]) -> Initialized:
     """Like `initialize`, but write a target, a group and a Release. An existing nyl.toml is kept."""
     files = _template_files(_KUBERNETES)
     if not (folder / FILE_NAME).is_file():
-        files[FILE_NAME] = (_TEMPLATES / FILE_NAME).read_bytes()
+        files |= _settings_file()
     nearest = next(path for path in (folder, *folder.parents) if path.is_dir())
     if not Gateway.from_environ(environ).run(["remote"], nearest).stdout.strip():
         files[_TARGET] += _LOCAL_PUBLICATION
@@ -71,6 +78,10 @@ def _write_project(folder: Path, files: Mapping[str, bytes], environ: Mapping[st
     ignored = _ignore_cache(folder / _IGNORE)
     written = (*sorted(files), *((_IGNORE,) if ignored else ()))
     return Initialized(folder, written, created, _ignored(folder, written, environ))
+
+
+def _settings_file() -> dict[str, bytes]:
+    return {FILE_NAME: (_TEMPLATES / FILE_NAME).read_bytes()}
 
 
 def _template_files(directory: Path) -> dict[str, bytes]:

@@ -32,7 +32,7 @@ def test_the_tutorial_publishes_promotes_and_tears_down(tmp_path: Path) -> None:
 
 def test_the_tutorials_group_accepts_a_second_release(tmp_path: Path) -> None:
     page = "docs/kubernetes/releases.md"
-    setup = [step for step in steps(page) if "nyl " not in step.script]
+    setup = [step for step in steps(page) if "nyl " not in step.script.replace("nyl init", "")]
     second = Step("sed s/web/api/ applications/shop/web.yaml > applications/shop/api.yaml")
     rendered = "...\n+ shop/api/deployment.apps/shop-staging/api.yaml\n...\n+ shop/web/namespace/shop-staging.yaml\n"
     follow(tmp_path, *setup, second, Step("nyl render-tree --output-dir rendered", rendered))
