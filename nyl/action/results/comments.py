@@ -24,7 +24,7 @@ from nyl.core.text import enumerated
 from nyl.github.actions import workflow_command
 from nyl.github.comments import BODY_LIMIT, marker
 from nyl.report.documents import Document
-from nyl.report.markdown.budget import SUMMARY_LIMIT, joined
+from nyl.report.markdown.budget import SUMMARY_LIMIT, joined, linked
 from nyl.report.markdown.escape import clipped, code
 from nyl.report.markdown.workflow_approvals import (
     WaitingUnit,
@@ -85,6 +85,15 @@ def later_stages_alert(inputs: ActionInputs, process: Surroundings) -> str:
     names = enumerated(map(code, later))
     alert = f"> [!IMPORTANT]\n> **This run did not deploy {names},** because it stopped at {code(environment)}."
     return f"{alert} {bypass_advice(inputs, process)}".rstrip()
+
+
+def reapply_note(operate_url: str) -> str:
+    """Return the note for a manual deployment without work, which a person may start to deploy a new secret."""
+    workflow = linked(code("nyl-operate"), operate_url)
+    return (
+        "> [!NOTE]\n> Changing a GitHub secret or variable runs no unit, so to deploy a new value, "
+        f"start {workflow} with `operation: reapply` for each unit that uses it."
+    )
 
 
 def waiting_repairs_note(units: Sequence[str]) -> str:

@@ -93,9 +93,10 @@ def schedule(sha: str) -> Event:
     return Event("schedule", sha, payload={"schedule": "17 4 * * *"})
 
 
-def workflow_dispatch(sha: str, *, ref: str = "refs/heads/main", **inputs: str) -> Event:
+def workflow_dispatch(sha: str, *, ref: str = "refs/heads/main", workflow: str = "nyl", **inputs: str) -> Event:
     """A manually started run, with the inputs of the form."""
-    payload = {"inputs": inputs, "ref": ref, "repository": _repository(REPOSITORY)}
+    file = f".github/workflows/{workflow}.yml"
+    payload = {"inputs": inputs, "ref": ref, "repository": _repository(REPOSITORY), "workflow": file}
     return Event("workflow_dispatch", sha, ref, payload)
 
 

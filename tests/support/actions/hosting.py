@@ -83,7 +83,7 @@ class Hosting:
     def dispatch(self, workflow: str, branch: str = "main", **form: str) -> bool:
         """Start a workflow manually, and return whether the run passed."""
         tip = self.world.git("ls-remote", "origin", f"refs/heads/{branch}").split()[0]
-        event = workflow_dispatch(tip, ref=f"refs/heads/{branch}", **form)
+        event = workflow_dispatch(tip, ref=f"refs/heads/{branch}", workflow=workflow, **form)
         run, first = self._workflow_run(event), len(self.jobs)
         passed = self.finish(run.dispatch(workflow, form))
         self._dispatched.append((run, workflow, form, self.jobs[first:]))
