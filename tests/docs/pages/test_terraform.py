@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.manual import Step, follow, steps
+from tests.support.manual import ROOT, Step, follow, steps
 from tests.support.tools import terraform, tool
 
 ADOPTING = "docs/getting-started/adopting.md"
@@ -29,6 +29,21 @@ for name in dev prod; do
 done
 nyl discover --kind Terraform --write
 """
+LATER_SCRIPT = """
+echo 'output "host" { value = var.host }' >> infra/main.tf
+echo '  outputs: {host: {type: string}}' >> units/infra.yaml
+cat > units/publish.yaml <<END
+apiVersion: units.gitops.nyl/v1
+kind: Command
+metadata: {name: publish}
+spec:
+  command: echo \\$HOST >> $PWD/../published
+  env: {values: {HOST: {fromUnit: {unit: infra, output: host}}}}
+  %s
+END
+git add -A && git commit -qm 'Add nyl' && nyl state init -e dev && nyl reconcile -e dev
+sed -i.bak 's/replicas: 1/replicas: 2/' environments/dev.yaml && git commit -qam 'Scale' && nyl reconcile -e dev
+"""
 
 
 def precedes_makefile(step: Step) -> bool:
@@ -45,6 +60,17 @@ def test_the_handwritten_unit_plans_no_changes_after_the_makefiles_apply(tmp_pat
         for name in ("dev", "prod")
     ]
     assert "disabled units" in follow(tmp_path, makefile, Step(MAKEFILE_MODULE), *section, commit, *plans)
+
+
+@pytest.mark.long
+def test_a_makefiles_later_script_runs_after_every_apply(tmp_path: Path) -> None:
+    terraform()
+    makefile, *section = dropwhile(precedes_makefile, steps(ADOPTING))
+    [dependency] = re.findall(r"\| A later script .*`(dependsOn: .*?)`", (ROOT / ADOPTING).read_text())
+    follow(
+        tmp_path, makefile, Step(MAKEFILE_MODULE), *section, Step(LATER_SCRIPT % dependency.replace("NAME", "infra"))
+    )
+    assert (tmp_path / "published").read_text().split() == ["dev.example.com"] * 2
 
 
 @pytest.mark.long
