@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from tests.support.actions.events import pull_request
 from tests.support.actions.runner import ACTION
 from tests.support.actions.third_party import SCRIPTS, composite_action
 from tests.support.environment import SYSTEM_PATH
-from tests.support.manual import Step, run_script, shows, steps
+from tests.support.manual import ROOT, Step, check_listed_files, shows, steps
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_bodies import Pull
 from tests.support.servers.github_server import TOKEN
@@ -31,6 +32,7 @@ variable "name" {}
 resource "terraform_data" "database" { input = "%(size)s" }
 output "host" { value = { shop-staging = "%(staging)s", shop-production = "%(production)s" }[var.name] }
 """
+SHELLS = {"terminal": (str(ROOT / "scripts/in-terminal"), "sh", "-ec"), "pipe": ("sh", "-ec")}
 SETUP_ACTIONS = {
     "opentofu/setup-opentofu": SCRIPTS["opentofu/setup-opentofu"],
     "aws-actions/configure-aws-credentials": "\n".join(
@@ -42,14 +44,16 @@ SETUP_ACTIONS = {
 class Reader(World):
     """A repository and a login with only what the README asks for. `hosts` has each environment's database server."""
 
-    def __init__(self, tmp: Path, s3: S3Server, hosts: dict[str, str]) -> None:
+    def __init__(self, tmp: Path, s3: S3Server, hosts: dict[str, str], shell: tuple[str, ...]) -> None:
         super().__init__(tmp)
+        self.shell_command = shell
         self.s3 = s3
         self.hosts = hosts
-        self.environ |= CREDENTIALS | {"PGPASSWORD": PASSWORD}
+        self.environ |= CREDENTIALS | {"PGPASSWORD": PASSWORD, "TERM": "dumb"}
         self.remove("nyl.toml").remove(".gitignore")
         self.write("alembic.ini", "[alembic]\nscript_location = migrations\n")
         self.write("migrations/env.py", ALEMBIC_ENV.format(version=1))
+        self.write("environments/live.tfvars", "size = 3\n")
         self.resize("small")
         self.add_migration(1).commit()
         self.git("branch", "--set-upstream-to=origin/main")
@@ -65,9 +69,13 @@ class Reader(World):
         return self.write(f"migrations/versions/release{version}.py", migration)
 
     def paste(self, step: Step) -> str:
-        output = run_script(step.script, self.root, self.environ)
-        assert shows(step, output), output
-        return output
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        command = [*self.shell_command, step.script]
+        result = subprocess.run(command, cwd=self.root, env=self.environ, text=True, timeout=300, **streams)
+        assert result.returncode == 0, result.stdout
+        assert shows(step, result.stdout), result.stdout
+        check_listed_files(result.stdout)
+        return result.stdout
 
     def live(self, environment: str) -> tuple[str, str]:
         """Return the database's size and its last migration."""
@@ -100,11 +108,11 @@ class Reader(World):
         return comment.body
 
 
-@pytest.fixture
-def reader(tmp_path: Path) -> Iterator[Reader]:
+@pytest.fixture(params=SHELLS)
+def reader(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Reader]:
     tofu()
     with serve_s3() as s3, postgresql() as staging, postgresql() as production:
-        yield Reader(tmp_path, s3, {"staging": staging, "production": production})
+        yield Reader(tmp_path, s3, {"staging": staging, "production": production}, SHELLS[request.param])
 
 
 @pytest.mark.long
@@ -134,3 +142,4 @@ def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> 
     assert reader.live("production") == ("small", "release3")
     assert reader.live("staging") == ("large", "release3")
     assert reader.git("ls-files", ".nyl") == ""
+    assert reader.git("show", "HEAD:environments/live.tfvars") == "size = 3"
