@@ -40,6 +40,8 @@ class DeclaredSource:
     """The directory that paths in the spec are relative to."""
     matches: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """The files that each glob selects, from the repository root."""
+    excluded: frozenset[str] = frozenset()
+    """The files that the unit's `!` globs exclude."""
 
     @property
     def files(self) -> frozenset[str]:

@@ -88,8 +88,8 @@ def _printable(path: str) -> str:
 
 def _fix(spec: Mapping[str, Any], example: str) -> str:
     # A `!` glob is an error without an earlier glob.
-    otherwise = f"exclude the others, as in `'!{example}'`" if "files" in spec else "set `files: []` if there are none"
+    otherwise = "exclude the others with a leading `!`" if "files" in spec else "set `files: []` if there are none"
     return (
-        f"in `spec.files`, list the files whose changes should run the unit, and {otherwise}; "
+        f"in `spec.files`, list the files whose changes should run the unit, as in `'{example}'`, and {otherwise}; "
         "any edit of `spec.files` runs the unit again, so leave a one-off script as it is"
     )

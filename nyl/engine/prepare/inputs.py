@@ -153,10 +153,13 @@ def select_inputs(
             matches[files.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
+    def declared(source: str) -> DeclaredSource:
+        content = contents[source]
+        excluded = frozenset[str]().union(*(content.excluded_by(glob) or () for glob in matches[source]))
+        return DeclaredSource(tree_of(content), content.folder, matches[source], excluded)
+
     def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
-        names = (files.source, MAIN)
-        views = (DeclaredSource(tree_of(contents[name]), contents[name].folder, matches[name]) for name in names)
-        _add_discovered(selection, unit, files, contents, hook(*views))
+        _add_discovered(selection, unit, files, contents, hook(declared(files.source), declared(MAIN)))
 
     for files in inputs.files:
         if files.discover is not None:

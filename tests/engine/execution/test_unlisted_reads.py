@@ -42,8 +42,14 @@ def test_only_a_file_that_is_neither_listed_nor_excluded_is_reported(world: Worl
     result = world.initialise().reconcile()
 
     assert reads(result) == {"computed": "config/app.conf"}
-    assert "`'!config/app.conf'`" in warnings(result)["computed"]["fix"]
+    assert "`'config/app.conf'`" in warnings(result)["computed"]["fix"]
     assert "leave a one-off script as it is" in warnings(result)["computed"]["fix"]
+
+
+def test_an_exclusion_also_silences_the_warning_about_a_file_that_the_command_names(world: World) -> None:
+    world.write("units/cat.yaml", command("cat", ["cat", "config/app.conf"], files=["nyl.toml", "!config/app.conf"]))
+
+    assert world.initialise().reconcile().diagnostics == []
 
 
 @pytest.mark.slow
