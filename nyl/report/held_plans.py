@@ -1,4 +1,4 @@
-"""Show a plan once: in the progress if the unit continues, or else directly above the question."""
+"""Show a plan once: in the progress if the unit continues, or else in the report, above its question or fix."""
 
 from collections.abc import Set
 

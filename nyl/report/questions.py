@@ -7,6 +7,7 @@ from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Facts, Report, ReportKind, UnitReport
+from nyl.engine.model.stops import Cause
 from nyl.engine.rules.confirmations import Question
 from nyl.engine.rules.volumes import keep_commands
 from nyl.report.facts import commit_text, person, time_text
@@ -15,7 +16,6 @@ from nyl.report.terminal_layout import terminal_chunks
 
 _MAX_LISTED = 10
 """Per unit. The plan above the list has every change."""
-_TORN_DOWN = (Action.TEARDOWN, Action.AWAIT_APPROVAL)
 
 
 def stopped_plans(question: Question, report: Report) -> Iterator[str]:
@@ -67,8 +67,14 @@ def teardown_losses(report: Report) -> str:
     """Describe what the plan of `nyl teardown` destroys, or return '' if it starts no teardown."""
     (section,) = report.environments
     # A script's plan, or one that failed, lists no resources.
-    losses = {row.unit: _losses(row) or ["run its teardown"] for row in section.units if row.verdict in _TORN_DOWN}
+    losses = {row.unit: _losses(row) or ["run its teardown"] for row in section.units if _may_be_torn_down(row)}
     return _loss_list(f"This teardown can lose data in {section.environment}:", losses) if losses else ""
+
+
+def _may_be_torn_down(row: UnitReport) -> bool:
+    if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
+        return False
+    return row.cause is not Cause.IN_USE
 
 
 def _losses(row: UnitReport) -> list[str]:

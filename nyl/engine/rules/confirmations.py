@@ -28,8 +28,8 @@ class Question(Struct, frozen=True):
 
     plans: Mapping[Address, UnitReport]
     """The units that stopped at a plan which can lose data."""
-    pauses: Mapping[str, str]
-    """For each environment that did not run because that would undo a rollback, the rollback's run."""
+    pauses: Mapping[str, tuple[str, str]]
+    """For each environment whose rollback would be undone, the rollback's run and the commit to deploy."""
 
     def rows_of(self, section: EnvironmentReport) -> list[UnitReport]:
         """Return a section's rows that the question is about."""
@@ -50,8 +50,8 @@ def find_question(report: Report) -> Question | None:
     plans = {address: row for address, row in _rows(report).items() if _awaits_answer(row)}
     pauses = {}
     for section in report.environments:
-        if section.pause is not None and any(map(_is_pause_error, section.diagnostics)):
-            pauses[section.environment] = section.pause.run
+        if section.pause and section.source and any(map(_is_pause_error, section.diagnostics)):
+            pauses[section.environment] = (section.pause.run, section.source)
     return Question(plans, pauses) if plans or pauses else None
 
 
@@ -88,8 +88,8 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
     waiting = _rows(report).keys() - _finished(report) - question.plans.keys()
 
     def is_shown(diagnostic: Diagnostic) -> bool:
-        # The person has just agreed to this, and its advice applies after the run.
-        if diagnostic.code is Code.ENVIRONMENT_RESUMED:
+        # The answer decides whether a pause remains.
+        if diagnostic.code is Code.ENVIRONMENT_PAUSED:
             return False
         return (diagnostic.environment, diagnostic.unit) not in waiting and not question.replaces(diagnostic)
 
@@ -147,8 +147,14 @@ def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
     """Return a section without the units that have work left, and without the diagnostics that say so."""
     rows = tuple(row for row in section.units if row.is_finished)
     waiting = {row.unit for row in section.units} - {row.unit for row in rows}
-    warnings = (each for each in section.diagnostics if each.severity is Severity.WARNING and each.unit not in waiting)
-    return replace(section, units=rows, diagnostics=tuple(warnings), exit_hints=())
+
+    def still_applies(diagnostic: Diagnostic) -> bool:
+        # The later pass reports the pause again, unless it has ended it.
+        if diagnostic.severity is Severity.ERROR or diagnostic.code is Code.ENVIRONMENT_PAUSED:
+            return False
+        return diagnostic.unit not in waiting
+
+    return replace(section, units=rows, diagnostics=tuple(filter(still_applies, section.diagnostics)), exit_hints=())
 
 
 def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> EnvironmentReport:

@@ -85,7 +85,7 @@ def test_only_a_loss_waits_for_an_answer(change, is_terraform, cause):
         "a policy to waive": (report(stopped(policies=failed_policy(Enforcement.APPROVAL))), False),
         "a policy that warns": (report(stopped(policies=failed_policy(Enforcement.WARN))), True),
         "a failure": (report(stopped(), row("web", Result.FAILED)), False),
-        "a pause that stopped the run": (report(pause=PAUSE, diagnostics=(PAUSED,)), True),
+        "a pause that stopped the run": (report(pause=PAUSE, source="v3", diagnostics=(PAUSED,)), True),
         "a pause that remains": (
             report(row("web", Result.HELD), pause=PAUSE, diagnostics=(warning(Code.ENVIRONMENT_PAUSED),)),
             False,
@@ -97,9 +97,10 @@ def test_a_question_follows_only_the_stops_that_an_answer_may_lift(first, is_ask
 
 
 def test_an_answer_adds_its_rollback_to_the_earlier_ones():
-    first = report(pause=PAUSE, diagnostics=(PAUSED,))
-    request = replace(REQUEST, confirmation=Confirmation(frozenset({"other"})))
-    assert confirmed_request(request, first, find_question(first)).confirmation.resumed == {"other", EARLIER}
+    first = report(pause=PAUSE, source="v3", diagnostics=(PAUSED,))
+    request = replace(REQUEST, confirmation=Confirmation(frozenset({("other", "v1")})))
+    resumed = confirmed_request(request, first, find_question(first)).confirmation.resumed
+    assert resumed == {("other", "v1"), (EARLIER, "v3")}
 
 
 @table(
@@ -138,7 +139,8 @@ def test_a_unit_that_was_torn_down_is_not_named_again():
 def test_the_final_report_has_the_results_and_warnings_of_both_passes():
     unlisted = warning(Code.INPUT_UNTRACKED, "web")
     done = (row("web", Result.EXECUTED), row("old", Result.REMOVED))
-    first = report(*done, stopped(), diagnostics=(unlisted, warning(Code.APPROVAL_MISSING, "db"), PAUSED))
+    outdated = (warning(Code.APPROVAL_MISSING, "db"), warning(Code.ENVIRONMENT_PAUSED), PAUSED)
+    first = report(*done, stopped(), diagnostics=(unlisted, *outdated))
     second = report(row("db", Result.EXECUTED), row("web", Result.CURRENT))
     assert combined_report(first, second) == report(*done, row("db", Result.EXECUTED), diagnostics=(unlisted,))
 
@@ -151,6 +153,6 @@ def test_a_second_pass_that_cannot_start_keeps_the_first_results():
 
 def test_a_question_follows_no_warning_that_its_answer_may_outdate():
     shown = (warning(Code.INPUT_UNTRACKED, "web"), warning(Code.UNIT_MOVED, "db"), warning(Code.SOURCE_OVERRIDE_ENDED))
-    later = (warning(Code.APPROVAL_MISSING, "db"), warning(Code.UNIT_HELD, "app"), warning(Code.ENVIRONMENT_RESUMED))
+    later = (warning(Code.APPROVAL_MISSING, "db"), warning(Code.UNIT_HELD, "app"), warning(Code.ENVIRONMENT_PAUSED))
     first = report(stopped(), row("web", Result.EXECUTED), row("app", Result.HELD), diagnostics=(*shown, *later))
     assert without_waiting_warnings(first, find_question(first)).all_diagnostics == shown

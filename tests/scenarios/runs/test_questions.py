@@ -199,7 +199,9 @@ def test_an_answer_approves_no_manual_unit(shop):
 
 @long
 def test_an_answer_satisfies_when_destructive(shop):
-    stacks.stack(shop, "db", approval={"mode": "manual", "when": "destructive", "bind": "plan", "requireDigest": True}).commit()
+    stacks.stack(
+        shop, "db", approval={"mode": "manual", "when": "destructive", "bind": "plan", "requireDigest": True}
+    ).commit()
     in_terminal(shop, RECONCILE, YES)
     assert resources(shop) == 1
     main = shop.project / "stacks/a/main.tf"
@@ -325,6 +327,29 @@ def test_a_rollback_prints_each_warning_once_and_ends_only_after_yes(site):
 
 
 @long
+@pytest.mark.parametrize("script", ["", "# v2"])
+def test_declining_a_deletion_keeps_the_pause_that_the_run_would_end(shop, script):
+    shop.unit("web", script=script).commit()
+    shop.reconcile()
+    shop.report("rollback", "-e", "dev", "--yes")
+    assert "NYL-ENVIRONMENT-RESUMED" not in in_terminal(shop, RECONCILE, YES, NO, exits=2).text
+    assert "NYL-ENVIRONMENT-PAUSED" in shop.reconcile("--obey-pause", exits=2).stdout
+    in_terminal(shop, "rollback -e dev --yes")
+    assert resources(shop) == 2
+    screen = in_terminal(shop, RECONCILE, YES, YES)
+    assert (re.findall(r"warning (\S+)", screen.text), resources(shop)) == (["NYL-ENVIRONMENT-RESUMED"], 1)
+    assert "pause" not in shop.reconcile().environment()
+
+
+@long
+def test_a_rollback_shows_a_stopped_plan_once_after_its_question(shop):
+    stacks.module(shop, "a", count=3).commit()
+    shop.reconcile()
+    _, end = in_terminal(shop, "rollback -e dev", YES, exits=2).parts
+    assert end.count("terraform_data.a[2] will be destroyed") == 1
+
+
+@long
 def test_a_rollback_keeps_every_warning_in_json(site):
     screen = in_terminal(site, "rollback -e dev --yes --report json:../report.json")
     codes = {each["code"] for each in reported(site)["diagnostics"]}
@@ -344,7 +369,7 @@ def test_a_hotfix_keeps_the_pause_without_a_question(site):
 
 
 @long
-def test_an_answer_does_not_cover_a_newer_rollback(site):
+def test_an_answer_covers_neither_a_newer_commit_nor_a_newer_rollback(site):
     def release_and_roll_back(_process):
         version(site, "v3")
         site.reconcile()
@@ -352,7 +377,7 @@ def test_an_answer_does_not_cover_a_newer_rollback(site):
         return YES
 
     site.report("rollback", "-e", "dev", "--yes")
-    in_terminal(site, RECONCILE, release_and_roll_back, NO, exits=2)
+    in_terminal(site, RECONCILE, release_and_roll_back, lambda _: version(site, "v4") and YES, NO, exits=2)
     assert live(site) == "v1"
 
 
@@ -437,7 +462,7 @@ def test_a_teardown_lists_what_its_options_allow(shop):
     )
     shop.commit()
     shop.reconcile()
-    assert "db: delete" not in in_terminal(shop, "teardown -e dev --all", NO, exits=2).text
+    assert "can lose data" not in in_terminal(shop, "teardown -e dev --all", NO, exits=2).text
     assert "db: delete" in in_terminal(shop, "teardown -e dev --all --allow-dependents", interrupt, exits=2).text
     assert resources(shop) == 2
 
