@@ -18,7 +18,7 @@ from scripts.benchmarks.action_install import action_install
 from scripts.benchmarks.age import age
 from scripts.benchmarks.aws_provider import aws_provider
 from scripts.benchmarks.charts import chart_counts, real_charts
-from scripts.benchmarks.commands import commands
+from scripts.benchmarks.commands import command_reads, commands
 from scripts.benchmarks.images import image_plans, images
 from scripts.benchmarks.installs import ROOT, install_nyl
 from scripts.benchmarks.measure import Program, Sample, in_turns, median, middle
@@ -238,6 +238,7 @@ BENCHMARKS: _Groups = {
     "takeovers": takeovers,
     "repository-size": repository_size,
     "checkout": checkout,
+    "command-reads": command_reads,
     "git-processes": git_processes,
     "operations": operations,
     "comments": comments,
@@ -271,7 +272,10 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3, help="the number of rounds per median (default: 3)")
     parser.add_argument("--units", type=int, default=1000, help="the size of the large projects (default: 1000)")
     parser.add_argument(
-        "--release", default=Bench.release, metavar="VERSION", help="the baseline of `memory` and `real-charts`"
+        "--release",
+        default=Bench.release,
+        metavar="VERSION",
+        help="the baseline of `memory`, `command-reads` and `real-charts`",
     )
     parser.add_argument("--charts", type=Path, metavar="DIR", help="NAME.tgz and NAME.yaml files for `real-charts`")
     parser.add_argument("--peers", action="store_true", help="add doit, dvc, snakemake and terraform to `runs`")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from scripts.benchmarks.measure import Program, Sample, middle, rotated
 from scripts.benchmarks.rows import Bench, Row
 from scripts.benchmarks.tables import DOCKER
-from scripts.benchmarks.workloads import NylWorld, environment_names, unit_document
+from scripts.benchmarks.workloads import SERVICES, NylWorld, environment_names, monorepo_files, unit_document
 from tests.support.servers.base_image import push_shell_image
 from tests.support.servers.docker_engine import DockerEngine, docker_engine
 from tests.support.servers.image_registry import ImageRegistry, started
@@ -83,14 +83,9 @@ def image_plans(bench: Bench) -> Iterator[Row]:
 
 
 def _large_repository(bench: Bench, kind: str, environments: Sequence[str]) -> NylWorld:
-    """Create 270 directories with 100 files each, and ten units that each read a service and a shared library."""
-    services = [f"services/service{number}" for number in range(269)]
-    files = {
-        f"{directory}/src/{number // 10}/{number}.py": f"print('{directory}', {number})\n"
-        for directory in (*services, "libs/shared")
-        for number in range(100)
-    }
-    for service in services[:10]:
+    """Create a monorepo with ten units that each read a service and a shared library."""
+    files = monorepo_files()
+    for service in SERVICES[:10]:
         name = service.removeprefix("services/")
         dockerfile = f"{service}/Dockerfile"
         specs: dict[str, dict[str, object]] = {

@@ -39,6 +39,16 @@ spec: {values: {replicas: 3}}
 
 IDEMPOTENT = "  idempotent: true\n"
 TEARDOWN = "  teardown: {command: [/bin/true], idempotent: true}\n"
+SERVICES = tuple(f"services/service{number}" for number in range(269))
+
+
+def monorepo_files() -> dict[str, str]:
+    """Return 27,000 files in about 3,000 directories: 100 for each service, and 100 for a shared library."""
+    return {
+        f"{directory}/src/{number // 10}/{number}.py": f"print('{directory}', {number})\n"
+        for directory in (*SERVICES, "libs/shared")
+        for number in range(100)
+    }
 
 
 def unit_document(kind: str, name: str, spec: Mapping[str, object]) -> str:
