@@ -7,8 +7,7 @@ from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ReconcileRequest
 from nyl.engine.model.results import Action, EnvironmentReport, Facts, Report, ReportKind, UnitReport
-from nyl.engine.model.stops import Cause
-from nyl.engine.rules.confirmations import Question
+from nyl.engine.rules.confirmations import Question, may_be_torn_down
 from nyl.engine.rules.volumes import keep_commands
 from nyl.report.facts import commit_text, person, time_text
 from nyl.report.terminal import clipped, colored, one_line, wrapped
@@ -67,14 +66,8 @@ def teardown_losses(report: Report) -> str:
     """Describe what the plan of `nyl teardown` destroys, or return '' if it starts no teardown."""
     (section,) = report.environments
     # A script's plan, or one that failed, lists no resources.
-    losses = {row.unit: _losses(row) or ["run its teardown"] for row in section.units if _may_be_torn_down(row)}
+    losses = {row.unit: _losses(row) or ["run its teardown"] for row in section.units if may_be_torn_down(row)}
     return _loss_list(f"This teardown can lose data in {section.environment}:", losses) if losses else ""
-
-
-def _may_be_torn_down(row: UnitReport) -> bool:
-    if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
-        return False
-    return row.cause is not Cause.IN_USE
 
 
 def _losses(row: UnitReport) -> list[str]:

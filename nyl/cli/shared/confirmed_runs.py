@@ -67,9 +67,9 @@ def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
     exit_code = run_plan(
         act, replace(view, progress=progress, on_terminal=terminal_chunks, summary=summary, holds_output=True)
     )
-    # A unit whose plan failed still has a row, and its teardown may work. Without rows, the request itself is wrong.
-    has_rows = any(section.units for report in reports for section in report.environments)
-    if exit_code is not Exit.OK and not has_rows:
+    rows = [row for report in reports for section in report.environments for row in section.units]
+    # After an error such as a mistyped unit or a policy's denial, there may be nothing to ask about.
+    if exit_code not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, rows)):
         return exit_code
     if not confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):
         view.write("\nTeardown declined. No unit was torn down.\n")

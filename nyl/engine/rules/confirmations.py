@@ -1,4 +1,4 @@
-"""Decide what a reconcile asks a person at a terminal, and how it continues after "yes".
+"""Decide what a person at a terminal is asked before a loss, and how a reconcile continues after "yes".
 
 Suppose that a commit edits the script `web` and renames a resource of `database`. The first *pass*, an ordinary
 reconcile with a `Confirmation`, runs `web` and stops `database` at its plan. `find_question` finds that plan in the
@@ -15,7 +15,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.requests import ApprovalChoice, Confirmation, ReconcileRequest, unit_option
-from nyl.engine.model.results import EnvironmentReport, Report, Result, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, Report, Result, UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.project.resources import Enforcement
 
@@ -95,6 +95,14 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
 
     sections = (replace(each, diagnostics=tuple(filter(is_shown, each.diagnostics))) for each in report.environments)
     return replace(report, environments=tuple(sections))
+
+
+def may_be_torn_down(row: UnitReport) -> bool:
+    """Return whether a row in the plan of `nyl teardown` is a loss. A teardown whose plan failed may still work."""
+    if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
+        return False
+    is_denied = any(result.fails(Enforcement.DENY) for result in row.policies)
+    return not is_denied and row.cause is not Cause.IN_USE
 
 
 def _awaits_answer(row: UnitReport) -> bool:

@@ -7,12 +7,13 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.requests import ApprovalChoice, Confirmation, DeletionChoice, ReconcileRequest, Selection
-from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
+from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.confirmations import (
     combined_report,
     confirmed_request,
     find_question,
+    may_be_torn_down,
     without_waiting_warnings,
 )
 from nyl.engine.rules.permissions import check_change
@@ -94,6 +95,21 @@ def test_only_a_loss_waits_for_an_answer(change, is_terraform, cause):
 )
 def test_a_question_follows_only_the_stops_that_an_answer_may_lift(first, is_asked):
     assert (find_question(first) is not None) is is_asked
+
+
+@table(
+    "planned, is_listed",
+    {
+        "a teardown": (row("db", Action.TEARDOWN), True),
+        "--approve may allow it": (row("db", Action.AWAIT_APPROVAL, Cause.APPROVAL), True),
+        "its plan failed": (row("db", Action.TEARDOWN, plan_error="no lock"), True),
+        "in use": (row("db", Action.TEARDOWN, Cause.IN_USE), False),
+        "denied": (row("db", Action.TEARDOWN, policies=failed_policy(Enforcement.DENY)), False),
+        "retained": (row("db", Action.RETAIN), False),
+    },
+)
+def test_a_teardown_lists_the_units_that_it_may_destroy(planned, is_listed):
+    assert may_be_torn_down(planned) is is_listed
 
 
 def test_an_answer_adds_its_rollback_to_the_earlier_ones():

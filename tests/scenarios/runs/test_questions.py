@@ -476,6 +476,12 @@ def test_a_wrong_value_of_the_setting_stops_the_command(cache, line):
 
 
 @long
+def test_a_teardown_that_a_policy_denies_is_not_asked(shop):
+    policy(shop, command="exit 1").commit()
+    assert "NYL-POLICY-DENIED" in in_terminal(shop, "teardown -e dev --unit db", exits=3).text
+
+
+@long
 def test_a_typo_in_a_teardown_is_reported_without_a_question(cache):
     assert "NYL-UNIT-UNKNOWN" in in_terminal(cache, "teardown -e dev --unit cahce", exits=1).text
 
