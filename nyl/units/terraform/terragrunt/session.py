@@ -74,7 +74,10 @@ class TerragruntSession:
         self._records = context.temporary / "terragrunt"
         self.config = read_config(unit.spec, context)
         if not (self._root / self.config.path).is_file():
-            raise TerraformError("the directory in spec.source.path contains no terragrunt.hcl", FailureCategory.START)
+            message = "the directory in spec.source.path contains no terragrunt.hcl"
+            if "prepare" in unit.spec:
+                message += "; if a terragrunt.stack.hcl generated it, restore its block there or remove the unit"
+            raise TerraformError(message, FailureCategory.START)
         for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
             raise TerraformError(f"{problem}; {fix}", FailureCategory.START)
         self._program = find_terragrunt(context, directory)
