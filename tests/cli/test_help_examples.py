@@ -36,6 +36,8 @@ nyl hooks install
 rm -r infra .github
 nyl init --kubernetes
 git clean -qfdx
+nyl init --empty
+git clean -qfdx
 nyl init
 nyl create unit backup -l app=shop
 nyl create environment staging -l tier=test
