@@ -88,5 +88,5 @@ def test_a_unit_that_is_deleted_with_its_block_is_torn_down_after_an_approval(wo
 
 @pytest.mark.long
 def test_a_unit_without_its_block_names_the_stack_file(world, github):
-    terragrunt.declare_from_stack(world, "app").write(STACK, block("network", "n1")).commit()
+    terragrunt.declare_from_stack(world, "network").write(STACK, block("app", "a1")).commit()
     assert "restore its block there or remove the unit" in world.plan("-e", "prod", exits=None).stdout
