@@ -82,7 +82,9 @@ def test_an_encrypted_file_fails_only_the_units_that_read_it(world: World, smudg
 def test_without_its_filter_a_file_has_the_stored_content_and_a_warning(world: World) -> None:
     pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'0' * 64}\nsize 1\n"
     world.write(".gitattributes", "*.ipynb filter=nbstripout\n*.png filter=lfs\n").write("logo.png", pointer)
-    world.write("n.ipynb", "cells").environment().unit("unlisted", script="grep cells n.ipynb", files=[])
+    world.write("n.ipynb", "cells").environment().unit(
+        "unlisted", script="grep cells n.ipynb", files=["scripts", "!n.ipynb"]
+    )
     world.unit("listed", script="grep cells n.ipynb", files=["n.ipynb", "scripts"], checkout="files").initialise()
 
     run = world.reconcile()
