@@ -21,8 +21,8 @@ from nyl.engine.planning.planner import Planner
 from nyl.engine.prepare.environment import PreparedEnvironment
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.rules.lost_resources import lost_resources
-from nyl.project.units import TERRAFORM_KINDS, UnitAddress
+from nyl.engine.rules.lost_resources import data_losses, lost_resources
+from nyl.project.units import UnitAddress
 from nyl.units.outcomes import ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import resource_type, routine_types, with_routine
 
@@ -66,10 +66,10 @@ def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:
 
 
 def _loses_data(row: UnitReport) -> bool:
-    """Return whether the pull request changes a unit, and `--no-destroy` would stop its plan."""
+    """Return whether the pull request changes a unit, and a rollback would stop its plan."""
     if row.on_base or row.is_uncompared or row.verdict is Action.TEARDOWN:
         return False
-    return row.kind in TERRAFORM_KINDS and bool(lost_resources(row.resources or ()))
+    return bool(data_losses(row.kind, row.resources or ()))
 
 
 def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport], base: str) -> _Plans:

@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, PendingDestructions
-from nyl.engine.rules.lost_resources import lost_resources
+from nyl.engine.rules.lost_resources import data_losses
 from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.project.units import TERRAFORM_KINDS
 from nyl.units.outcomes import ResourceAction, ResourceChange
@@ -92,10 +92,11 @@ class Destruction(Struct, frozen=True):
         return replace(shown, resources=tuple(kept))
 
     def without_data_loss(self, shown: ShownUnit) -> ShownUnit:
-        """Drop a displayed teardown, and the changes that `--no-destroy` would stop."""
+        """Drop a displayed teardown, and the changes that a rollback would stop."""
         if shown.action == Action.TEARDOWN:
             return _NOTHING
-        lost = lost_resources(shown.resources) if self.kind in TERRAFORM_KINDS else ()
+        # The comments of some releases do not record which objects are volumes, but the fresh plan does.
+        lost = data_losses(self.kind, (*shown.resources, *self.changes.resources))
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
     def stateless(self) -> ShownUnit:

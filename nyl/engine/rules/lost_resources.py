@@ -1,7 +1,8 @@
-"""Find the changes in a Terraform plan that can lose data."""
+"""Find the changes in a plan that can lose data."""
 
 from collections.abc import Iterable
 
+from nyl.project.units import TERRAFORM_KINDS
 from nyl.units.outcomes import ResourceChange
 from nyl.units.terraform.replacements import DEFAULT_ROUTINE_TYPES, SCRIPT_TYPES, replaces, resource_type
 
@@ -9,8 +10,15 @@ _STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES
 """Ordinary releases replace these. They are built in because a rollback's old commit cannot be given a new setting."""
 
 
+def data_losses(kind: str, changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
+    """Return the changes of a unit that `nyl rollback` would stop at: Terraform's losses, or a tree's volumes."""
+    if kind in TERRAFORM_KINDS:
+        return lost_resources(changes)
+    return tuple(change for change in changes if change.volume)
+
+
 def lost_resources(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-    """Return the deletions, and the replacements of resources that may contain data."""
+    """Return Terraform's deletions, and its replacements of resources that may contain data."""
     return tuple(change for change in changes if change.is_destructive and not replaces(change, _STATELESS_TYPES))
 
 

@@ -12,7 +12,7 @@ from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKi
 from nyl.engine.planning.pending_destructions import shared_destructions, with_pending_destructions
 from nyl.engine.planning.pull_request_plans import compare_with_base, plan_pull_request
 from nyl.engine.prepare.workspace import Workspace
-from nyl.units.outcomes import Failed, FailureCategory, Planned, ResourceAction, ResourceChange
+from nyl.units.outcomes import Failed, FailureCategory, Planned, ResourceAction, ResourceChange, Volume
 from nyl.units.terraform.driver import TerraformDriver
 from tests.engine.builders import KEY
 from tests.support import tools
@@ -127,6 +127,11 @@ def test_a_unit_that_the_base_lacks_has_nothing_pending(base, moved_from):
     assert pending_units(base, dev=[planned("disk"), planned("volume", moved_from=moved_from)]) == ["dev/disk"]
 
 
+def test_a_unit_of_another_kind_is_compared_if_it_removes_a_volume(base):
+    removals = (replace(*REPLACEMENT, volume=Volume("pvc", "data")),)
+    assert pending_units(base, dev=[planned("disk", kind="KubernetesPublication", resources=removals)]) == ["dev/disk"]
+
+
 def test_a_different_destruction_is_not_pending(base):
     assert pending_units(base, dev=[planned("disk", resources=changes("replace disk.b"))]) == []
 
@@ -159,10 +164,11 @@ def test_only_the_environment_that_loses_data_is_planned_at_the_base(base, drive
         (planned("disk", is_uncompared=True), {}),
         (planned("disk", verdict=Action.TEARDOWN), {}),
         (planned("disk", kind="Command"), {}),
+        (planned("tree", kind="KubernetesPublication", resources=changes("delete Service/web")), {}),
         (planned("disk", resources=changes("update disk.a")), {}),
     ],
 )
-def test_the_base_is_not_read_unless_a_changed_terraform_unit_loses_data(row, fields):
+def test_the_base_is_not_read_unless_a_changed_unit_loses_data(row, fields):
     compared = EnvironmentReport("dev", (row,), base_source="base")
     report = Report(ReportKind.PLAN, (replace(compared, **fields),))
     assert with_pending_destructions(workspace=None, report=report, base="base", concurrency=1) is report

@@ -2,6 +2,7 @@
 
 import pytest
 
+from nyl.core.structs import replace
 from nyl.engine.model.results import Action, PendingDestructions
 from nyl.engine.rules.comment_approvals import (
     Commit,
@@ -12,7 +13,7 @@ from nyl.engine.rules.comment_approvals import (
     approved_destructions,
 )
 from nyl.engine.rules.reviewed_plan import ShownUnit
-from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.units.outcomes import ResourceAction, ResourceChange, Volume
 
 
 def change(action, address):
@@ -186,3 +187,11 @@ def test_only_routine_changes_need_no_person(kind, shown, for_a_bot, for_a_rollb
     planned = Destruction(shown, frozenset(), kind=kind)
     assert planned.without_data_loss(shown) == (shown if for_a_bot else NOTHING)
     assert planned.stateless() == (shown if for_a_rollback else NOTHING)
+
+
+@pytest.mark.parametrize("is_protected", [False, True])
+def test_a_bot_removes_no_volume_even_if_the_comment_does_not_mark_it(is_protected):
+    claim, service = change("delete", "PersistentVolumeClaim/data"), change("delete", "Service/web")
+    marked = replace(*claim.resources, volume=Volume("pvc", "data", is_protected=is_protected))
+    planned = Destruction(ShownUnit(resources=(marked, *service.resources)), frozenset(), kind="KubernetesPublication")
+    assert planned.without_data_loss(claim | service) == service
